@@ -23,7 +23,7 @@ name: redlock
 # stops the start, and no lock is ever evicted.
 x-redis: &redis
   image: redis:7-alpine
-  command: redis-server --protected-mode no --appendonly yes --appendfsync always --aof-load-truncated no --maxmemory-policy noeviction --tracking-table-max-keys 100000
+  command: redis-server --protected-mode no --appendonly yes --appendfsync always --aof-load-truncated no --io-threads 1 --maxmemory-policy noeviction --tracking-table-max-keys 100000
   restart: unless-stopped
   healthcheck:
     test: ["CMD", "redis-cli", "ping"]

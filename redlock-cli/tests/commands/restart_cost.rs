@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::markdown;
+use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{LIMIT, poll};
 use serde_json::Value;
 
@@ -24,9 +25,13 @@ struct Setup {
 
 impl Setup {
     fn new(settings: &str, options: &[&str]) -> Self {
+        Self::on(RedisKind::Installed, settings, options)
+    }
+
+    fn on(redis: RedisKind, settings: &str, options: &[&str]) -> Self {
         let sandbox = Sandbox::new();
         let file = sandbox.write("redis.conf", settings);
-        let server = RedisServer::options().args(["--include", file.to_str().unwrap()]).start().unwrap();
+        let server = redis.options().args(["--include", file.to_str().unwrap()]).start().unwrap();
         let setup = Self {
             server,
             file,
@@ -108,6 +113,33 @@ fn following_the_advice_avoids_the_quarantine() {
         let after = setup.cost();
         assert!(after["effect"] == "nothing" && after["advice"].is_null(), "{cost} {after}");
         assert!(setup.survives_restart(), "{cost}");
+    }
+}
+
+mod io_threads_are_reported_with_their_remedy {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier: needs Redis 8.8"]
+    fn on_redis_8_8() {
+        let settings = format!("{ALLOWED}{DURABLE}io-threads 2\n");
+        let mut setup = Setup::on(RedisKind::Redis8_8, &settings, &["--trust-aof"]);
+        let log = |setup: &Setup| {
+            let mut command = at(&[setup.url()], &["run", "--max-ttl", "60", "--trust-aof", "--log", "text"]);
+            finish(command.args(["job", "true"])).exits(0)
+        };
+
+        let report = setup.run(&["doctor"]).prints("io-threads above 1");
+        assert!(!report.stdout.contains("writes to disk before it answers"), "{}", report.stdout);
+        log(&setup).reports("io-threads above 1").reports("`io-threads 1`");
+        let cost = setup.cost();
+        assert_eq!(cost["effect"], "quarantine");
+        assert!(!setup.survives_restart());
+
+        setup.follow(cost["advice"].as_str().unwrap());
+        assert_eq!(setup.cost()["effect"], "nothing");
+        assert!(!log(&setup).stderr.contains("io-threads"));
+        assert!(setup.survives_restart());
     }
 }
 

@@ -93,7 +93,7 @@ pub(crate) struct AofSetup {
     pub(crate) drops_locks: bool,
     /// Whether those permissions matter, but are not known.
     pub(crate) is_replay_unchecked: bool,
-    pub(crate) defect: Option<AofDefect>,
+    pub(crate) defects: Vec<AofDefect>,
     pub(crate) access: SettingsAccess,
 }
 

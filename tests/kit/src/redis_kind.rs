@@ -28,6 +28,11 @@ pub enum RedisKind {
     Redis6_2,
     Redis8_8,
     Valkey9_1,
+    /// Like the next two, this version is only used to measure I/O threads, which `trustAof`
+    /// accepts on it.
+    Redis7_2,
+    Redis7_4,
+    Valkey9_0,
 }
 
 impl RedisKind {
@@ -51,7 +56,10 @@ impl RedisKind {
         Some(folder().join(match self {
             Self::Installed => return None,
             Self::Redis6_2 => "redis-6.2",
+            Self::Redis7_2 => "redis-7.2",
+            Self::Redis7_4 => "redis-7.4",
             Self::Redis8_8 => "redis-8.8",
+            Self::Valkey9_0 => "valkey-9.0",
             Self::Valkey9_1 => "valkey-9.1",
         }))
     }
@@ -63,9 +71,9 @@ fn folder() -> PathBuf {
     cache.unwrap_or_default().join("redlock-tests/redis-servers")
 }
 
-/// Makes a test on each [`RedisKind`] of every function named, which takes the kind. Only the
-/// installed server is in the first tier. `run-tests` skips the others by these names if their
-/// server is missing.
+/// Makes a test on each of the first four [`RedisKind`]s of every function named, which takes the
+/// kind. Only the installed server is in the first tier. `run-tests` skips the others by these
+/// names if their server is missing.
 #[macro_export]
 macro_rules! on_every_redis {
     ($($behaviour:ident),+ $(,)?) => {$(

@@ -10,11 +10,13 @@
 //! is younger than `max_ttl`. The age is measured at the time of this check rather than at the
 //! restart, because a copy of a server can run for days before the address points to it.
 //!
-//! The check cannot detect three cases, which the operator must prevent:
+//! The check cannot detect four cases, which the operator must prevent:
 //! * The AOF was cut, repaired or copied, and its last signature is recent.
 //! * Another process served without the AOF, or evicted keys unseen by any client, for less than
 //!   `max_ttl`.
 //! * A replica copied a restarted master before a client removed the signature from its memory.
+//! * The earlier process [replied early](AofMode::RepliesEarly), the current one does not, and the
+//!   last client to sign had not noticed the I/O threads.
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has an AOF"))]
 
 use std::time::Duration;
@@ -28,6 +30,8 @@ pub(crate) enum AofMode {
     Unsynced,
     /// The process syncs each write, but confirms the write even if the sync failed.
     IgnoresFailedSync,
+    /// The process syncs each write, but its I/O threads may send the reply first.
+    RepliesEarly,
     /// The process syncs each write, but drops a damaged end of the AOF when it starts.
     RepairsItself,
     /// Each confirmed write is on disk.
@@ -164,6 +168,7 @@ mod tests {
             (AofEvidence { was_synced: false, ..COMPLETE }, AofVerdict::NotDurable),
             (AofEvidence { mode: AofMode::Unsynced, ..COMPLETE }, AofVerdict::NotDurable),
             (AofEvidence { mode: AofMode::IgnoresFailedSync, ..COMPLETE }, AofVerdict::NotDurable),
+            (AofEvidence { mode: AofMode::RepliesEarly, ..COMPLETE }, AofVerdict::NotDurable),
             (AofEvidence { mode: AofMode::RepairsItself, ..COMPLETE }, AofVerdict::NotDurable),
             (AofEvidence { was_promoted: true, ..COMPLETE }, AofVerdict::Copy),
             (AofEvidence { is_outside_roster: true, ..COMPLETE }, AofVerdict::Copy),
@@ -180,7 +185,9 @@ mod tests {
     #[test]
     fn marker_flag_is_set_in_each_mode_that_syncs() {
         assert!(!AofMode::Unsynced.is_synced());
-        for mode in [AofMode::IgnoresFailedSync, AofMode::RepairsItself, AofMode::Durable] {
+        for mode in
+            [AofMode::IgnoresFailedSync, AofMode::RepliesEarly, AofMode::RepairsItself, AofMode::Durable]
+        {
             assert!(mode.is_synced(), "{mode:?}");
         }
     }

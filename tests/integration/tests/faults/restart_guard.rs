@@ -8,6 +8,7 @@ mod absences;
 mod aof;
 mod divided;
 mod init;
+mod io_threads;
 mod markers;
 mod plans;
 mod reconnect;

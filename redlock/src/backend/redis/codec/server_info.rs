@@ -32,6 +32,7 @@ pub(crate) struct Server {
     pub(crate) version: String,
     /// The version of Redis that it is compatible with.
     pub(crate) compatible: String,
+    pub(crate) is_valkey: bool,
     /// The replication id (`master_replid`), which identifies the history of the data. It changes
     /// if the server has been a replica.
     pub(crate) history: String,
@@ -77,6 +78,7 @@ impl Server {
             history: id(replication, "master_replid")?,
             is_member: mode == Some("cluster"),
             compatible: compatible.to_owned(),
+            is_valkey: field(server, "valkey_version").is_some(),
             was_promoted: previous_history.bytes().any(|byte| byte != b'0'),
             uptime: Duration::from_secs(uptime.unwrap_or(0)),
         })
@@ -250,10 +252,10 @@ mod tests {
             let (run_id, history) = ("0a1b".to_owned(), "77aa".to_owned());
             let uptime = Duration::from_secs(7);
             let version = version.to_owned();
-            let (is_member, was_promoted, compatible) = (false, false, version.clone());
+            let (is_member, is_valkey, was_promoted, compatible) = (false, false, false, version.clone());
             assert_eq!(
                 judged,
-                Server { run_id, version, history, was_promoted, is_member, compatible, uptime }
+                Server { run_id, version, history, was_promoted, is_member, compatible, is_valkey, uptime }
             );
         }
     }
@@ -275,7 +277,7 @@ mod tests {
     fn valkey_has_fields_of_its_own() {
         let valkey = "redis_version:7.2.4\r\nvalkey_version:9.1.2\r\nserver_mode:cluster\r\nrun_id:0a1b\r\n";
         let judged = Server::from_info(valkey, MASTER).unwrap();
-        assert_eq!((judged.version.as_str(), judged.is_member), ("9.1.2", true));
+        assert_eq!((judged.version.as_str(), judged.is_member, judged.is_valkey), ("9.1.2", true, true));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
-use futures::future::{BoxFuture, join4, pending};
+use futures::future::{BoxFuture, join4, join5, pending};
 
 use super::marker::Marker;
 use super::roster;
@@ -35,14 +35,36 @@ const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// not have it.
 pub(crate) const REPAIR_LIMIT: &str = "aof-load-corrupt-tail-max-size";
 
+/// The setting for the number of threads that read requests and send replies.
+pub(crate) const IO_THREADS: &str = "io-threads";
+
+/// Replaces the process id in a signature, so that it proves nothing.
+const NO_PROCESS: &str = "-";
+
 /// Whether this version acknowledges a write even if its fsync failed. Later versions exit instead.
 pub(crate) fn ignores_failed_sync(version: &str) -> bool {
     !is_at_least(version, (6, 2))
 }
 
+/// Whether this server may reply before it has written its AOF, despite `appendfsync always`.
+/// `io_threads` is the value of that setting, if it is known.
+///
+/// `INFO` cannot replace the setting, because `io_threads_active` is 0 on an idle server.
+pub(crate) fn may_reply_early(server: &Server, io_threads: Option<&str>) -> bool {
+    if io_threads == Some("1") {
+        return false;
+    }
+
+    // Only exempt a version after the tests in `restart_guard::io_threads` have measured it.
+    let first_unsafe = if server.is_valkey { (9, 1) } else { (8, 1) };
+    is_at_least(&server.version, first_unsafe)
+}
+
 /// A server's persistence settings.
+#[derive(Default)]
 pub(crate) struct Settings {
     is_synced: bool,
+    io_threads: Option<String>,
     repairs_itself: bool,
 }
 
@@ -54,6 +76,9 @@ impl Settings {
         if ignores_failed_sync(&server.version) {
             return AofMode::IgnoresFailedSync;
         }
+        if may_reply_early(server, self.io_threads.as_deref()) {
+            return AofMode::RepliesEarly;
+        }
         if self.repairs_itself {
             return AofMode::RepairsItself;
         }
@@ -63,10 +88,11 @@ impl Settings {
 
 pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Settings, Failure>> {
     Box::pin(async move {
-        let (has_aof, fsync, pauses, repair_limit) = join4(
+        let (has_aof, fsync, pauses, io_threads, repair_limit) = join5(
             read_setting(connection, "appendonly"),
             read_setting(connection, "appendfsync"),
             read_setting(connection, "no-appendfsync-on-rewrite"),
+            read_setting(connection, IO_THREADS),
             read_setting(connection, REPAIR_LIMIT),
         )
         .await;
@@ -77,12 +103,14 @@ pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Resul
             && reply::config_value(&fsync?) == Some("always")
             && reply::config_value(&pauses?) == Some("no");
         if !is_synced {
-            return Ok(Settings { is_synced, repairs_itself: false });
+            return Ok(Settings::default());
         }
+
+        let io_threads = reply::config_value(&io_threads?).map(str::to_owned);
 
         // A server without this setting replies with an empty list.
         let never_repairs = matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
-        Ok(Settings { is_synced, repairs_itself: !never_repairs })
+        Ok(Settings { is_synced, io_threads, repairs_itself: !never_repairs })
     })
 }
 
@@ -99,7 +127,7 @@ pub(crate) fn script(server: &Server) -> String {
 }
 
 /// Writes the server's process id and current time to its AOF, if the server is durable and has a
-/// valid marker.
+/// valid marker. If the server replies early, this invalidates the previous signature instead.
 ///
 /// Both signature keys are written in one transaction, just like a lock and its counter, so a
 /// replay that drops locks also drops the signature. A failure is harmless: without a signature,
@@ -112,12 +140,19 @@ pub(crate) fn sign<'a>(
     mode: AofMode,
 ) -> BoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
-        if mode != AofMode::Durable || marker.marker().is_none() {
+        if marker.marker().is_none() {
             return Ok(());
         }
 
+        let process = match mode {
+            AofMode::Durable => server.run_id.as_str(),
+            // Valkey can start its I/O threads at run time, and is without them again after a
+            // restart. The marker's flag cannot record that, so overwrite the signature.
+            AofMode::RepliesEarly => NO_PROCESS,
+            AofMode::Unsynced | AofMode::IgnoresFailedSync | AofMode::RepairsItself => return Ok(()),
+        };
+
         let hash = hashes.sign.clone();
-        let process = server.run_id.as_str();
         let arguments = vec![
             hash.into(),
             2.into(),

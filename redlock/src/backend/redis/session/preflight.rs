@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{BoxFuture, join, join3, join5};
+use futures::future::{BoxFuture, join, join4, join5};
 
-use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
+use super::aof::{IO_THREADS, REPAIR_LIMIT, judge_restart, may_reply_early, read_replay, read_settings};
 use super::marker::{self, Marker};
 use super::server_reads::{info_text, read_clock};
 use super::state::{NodeState, Session};
@@ -98,6 +98,9 @@ pub(crate) struct Readings {
     loads_truncated_aof: bool,
     /// Whether the server cuts a corrupt tail off its AOF at startup.
     repairs_aof: bool,
+    /// Whether I/O threads may reply before the AOF is written. Also set if that depends on a
+    /// setting that could not be read.
+    may_reply_early: bool,
     /// The server's error reply to a test write, if it refused that write.
     refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
@@ -235,12 +238,14 @@ fn read<'a>(
         let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
         let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
         let truncated = setting(connection, "aof-load-truncated", may_read.clone());
+        let io_threads = setting(connection, IO_THREADS, may_read.clone());
         let repair_limit = setting(connection, REPAIR_LIMIT, may_read);
         let user = examine_default_user(state, config, connection, server, permissions);
 
-        let optional = join5(settings, pauses, truncated, repair_limit, user);
-        let (info, checked, optional) = join3(connection.command("INFO", vec![]), check, optional).await;
-        let (mut settings, pauses, truncated, repair_limit, user) = optional;
+        let optional = join5(settings, pauses, truncated, io_threads, repair_limit);
+        let (info, checked, optional, user) =
+            join4(connection.command("INFO", vec![]), check, optional, user).await;
+        let (mut settings, pauses, truncated, io_threads, repair_limit) = optional;
 
         // The server may have become a replica since it was last identified.
         let info = info_text(&info?)?.to_owned();
@@ -270,6 +275,7 @@ fn read<'a>(
             settings,
             loads_truncated_aof: truncated.as_deref() == Ok("yes"),
             repairs_aof: repair_limit.is_ok_and(|bytes| bytes != "0"),
+            may_reply_early: may_reply_early(server, io_threads.as_deref().ok()),
             refusal,
             missing,
             must_poll,

@@ -43,6 +43,46 @@ async fn restart_is_trusted_only_with_all_evidence() {
 }
 
 #[tokio::test]
+async fn io_threads_are_trusted_only_on_measured_versions() {
+    for (product, safe, not_safe) in [
+        ("redis_version", ["6.2.6", "7.4.7", "8.0.2"], ["8.1.240", "8.8.0", "8.10.0", "9.0.0"]),
+        ("valkey_version", ["7.2.4", "8.1.1", "9.0.3"], ["9.1.0", "9.2.0", "10.0.0", "255.255.255"]),
+    ] {
+        let is_trusted = async |version, threads| {
+            keeps_marker(true, &[RESTART, (product, version), ("io-threads", threads)]).await
+        };
+
+        for version in safe {
+            assert!(is_trusted(version, "2").await, "{product} {version}");
+        }
+        for version in not_safe {
+            assert!(is_trusted(version, "1").await, "{product} {version}");
+            assert!(!is_trusted(version, "2").await, "{product} {version}");
+            assert!(!is_trusted(version, "").await, "{product} {version} hides the setting");
+        }
+    }
+}
+
+/// Released clients set the flag on such a server, and would keep overwriting another value.
+#[tokio::test]
+async fn io_threads_invalidate_the_signature_but_keep_the_flag() {
+    let server = FakeRedis::marked().await;
+    server.set(&[("valkey_version", "9.1.0")]);
+    let env = ManualEnv::new();
+    let node = start_node(server.config().trust_aof(true), env.clone());
+    node.state.connectivity.first().await.unwrap();
+    let signed_process = || server.received(keys::LEGACY_SIGNATURE).pop().unwrap().pop().unwrap();
+    assert_eq!(signed_process(), "a1");
+
+    server.set(&[("io-threads", "2")]);
+    env.advance(10 * SECOND);
+    Arc::clone(&node).probe().await.unwrap();
+
+    eventually(|| signed_process() == "-").await;
+    assert_eq!(server.get(keys::MARKER), marker("5 a"));
+}
+
+#[tokio::test]
 async fn new_history_is_trusted_only_if_the_server_has_followed_no_master() {
     assert!(keeps_marker(false, &[NEW_HISTORY]).await);
     assert!(!keeps_marker(false, &[NEW_HISTORY, ("master_replid2", "0b")]).await);

@@ -17,7 +17,7 @@ use crate::backend::redis::{RedisConfig, RedisNode};
 use crate::env::{MutexGuard, lock};
 use crate::node::{AcquireRequest, ExtendRequest, Node, NodeFuture, Raise, RaiseRequest, Reply};
 
-const FACTS: [(&str, &str); 15] = [
+const FACTS: [(&str, &str); 16] = [
     ("redis_version", "7.2.0"),
     ("run_id", "a1"),
     ("uptime_in_seconds", "1000"),
@@ -33,6 +33,7 @@ const FACTS: [(&str, &str); 15] = [
     ("appendonly", "yes"),
     ("appendfsync", "always"),
     ("no-appendfsync-on-rewrite", "no"),
+    ("io-threads", "1"),
 ];
 
 #[derive(Default)]

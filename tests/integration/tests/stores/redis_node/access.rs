@@ -16,7 +16,10 @@ fn probe_reports_process_and_version(redis: RedisKind) {
     let expected = match redis {
         RedisKind::Installed => "",
         RedisKind::Redis6_2 => "6.",
+        RedisKind::Redis7_2 => "7.2.",
+        RedisKind::Redis7_4 => "7.4.",
         RedisKind::Redis8_8 => "8.8.",
+        RedisKind::Valkey9_0 => "9.0.",
         RedisKind::Valkey9_1 => "9.1.",
     };
     assert!(version.starts_with(expected), "{version}");

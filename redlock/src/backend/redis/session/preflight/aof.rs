@@ -26,7 +26,7 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
 
     AofSetup {
         missing_settings: missing_settings(readings),
-        defect: defect(readings),
+        defects: defects(readings),
         drops_locks,
         is_replay_unchecked: replay_needs_permissions && readings.may_replay.is_none(),
         access,
@@ -48,6 +48,9 @@ fn missing_settings(readings: &Readings) -> Vec<&'static str> {
     if policy.ends_with("no-appendfsync-on-rewrite yes") {
         lines.push("no-appendfsync-on-rewrite no");
     }
+    if readings.may_reply_early && fsync.is_err() {
+        lines.push("io-threads 1");
+    }
 
     // `trustAof` works without this line, but is safer with it. So only list it along with required
     // lines. Otherwise the server gets a separate note.
@@ -57,19 +60,33 @@ fn missing_settings(readings: &Readings) -> Vec<&'static str> {
     lines
 }
 
-/// Returns the reason why the server can lose an acknowledged write even though it syncs every
-/// write, if there is one.
-pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
+/// Lists the reasons why the server can lose an acknowledged write even though it syncs every
+/// write.
+pub(super) fn defects(readings: &Readings) -> Vec<AofDefect> {
+    let mut defects = Vec::new();
     if version(&readings.info).is_some_and(ignores_failed_sync) {
-        return Some(AofDefect {
+        defects.push(AofDefect {
             cause: "Redis 6.0 confirms a write even if its fsync has failed",
             remedy: "upgrade the server to Redis 6.2 or later",
         });
     }
-    readings.repairs_aof.then_some(AofDefect {
-        cause: "it truncates a damaged append only file (aof-load-corrupt-tail-max-size)",
-        remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
-    })
+
+    // If no setting could be read, `missing_settings` asks the operator to check this one.
+    let [fsync, ..] = &readings.settings;
+    if readings.may_reply_early && fsync.is_ok() {
+        defects.push(AofDefect {
+            cause: "with io-threads above 1, this version can reply before a write is on disk",
+            remedy: "set `io-threads 1` in its configuration file, and restart it",
+        });
+    }
+
+    if readings.repairs_aof {
+        defects.push(AofDefect {
+            cause: "it truncates a damaged append only file (aof-load-corrupt-tail-max-size)",
+            remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
+        });
+    }
+    defects
 }
 
 /// The finding that explains why a restarted server is quarantined despite `trustAof`.
@@ -82,7 +99,9 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
         AofVerdict::Copy => "it has the data of another server",
         AofVerdict::Evicts => "it can evict locks, or has evicted keys",
         AofVerdict::IncompleteReplay => "it has not replayed its whole append only file",
-        AofVerdict::Unsigned => "its append only file has no signature, which can happen after a rewrite",
+        AofVerdict::Unsigned => {
+            "its append only file has no signature, which can happen after a rewrite, or if it ran with io-threads above 1"
+        }
         AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",
     };
     let what = format!("has restarted, and is quarantined despite trustAof: {cause}");

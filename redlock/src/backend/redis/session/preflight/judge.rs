@@ -189,7 +189,7 @@ impl Judgement<'_> {
         }
 
         match fsync {
-            Ok(fsync) if fsync == "always" => self.found.push(durability(readings, client)),
+            Ok(fsync) if fsync == "always" => self.found.extend(durability(readings, client)),
             Ok(fsync) => self.forgets(Persistence::AppendOnly { fsync: fsync.clone() }),
             Err(why) => self.unread.push((SETTINGS[0].to_owned(), why.clone())),
         }
@@ -399,15 +399,20 @@ fn as_note(finding: &FindingKind) -> FindingKind {
     FindingKind::Other { severity: Severity::Note, what: finding.to_string(), advice: finding.advice() }
 }
 
-/// The finding for a server that syncs each write.
-fn durability(readings: &Readings, client: &Client<'_>) -> FindingKind {
-    let Some(defect) = aof::defect(readings) else { return FindingKind::Durable };
+/// The findings for a server that syncs each write.
+fn durability(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
+    let defects = aof::defects(readings);
+    if defects.is_empty() {
+        return vec![FindingKind::Durable];
+    }
 
-    FindingKind::Other {
-        severity: if client.trusts_aof { Severity::Warning } else { Severity::Note },
+    let severity = if client.trusts_aof { Severity::Warning } else { Severity::Note };
+    let findings = defects.iter().map(|defect| FindingKind::Other {
+        severity,
         what: format!("can lose locks in a restart: {}", defect.cause),
         advice: Some(defect.remedy.to_owned()),
-    }
+    });
+    findings.collect()
 }
 
 #[cfg(test)]

@@ -181,7 +181,7 @@ fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool
         }
     }
 
-    if let Some(defect) = aof.defect {
+    if let Some(defect) = aof.defects.first() {
         return Some(defect.cause.to_owned());
     }
     if !trust_aof {
@@ -204,7 +204,7 @@ fn replay_condition(aof: &AofSetup) -> &'static str {
 
 /// Lists everything that `trustAof` still needs, the server's part first.
 fn trust_aof_advice(aof: &AofSetup, is_on: bool) -> String {
-    let mut steps = Vec::from_iter(aof.defect.map(|defect| defect.remedy.to_owned()));
+    let mut steps = Vec::from_iter(aof.defects.iter().map(|defect| defect.remedy.to_owned()));
     if !aof.missing_settings.is_empty() {
         let lines: Vec<_> = aof.missing_settings.iter().map(|line| format!("`{line}`")).collect();
         let verb = if aof.access == SettingsAccess::Readable {

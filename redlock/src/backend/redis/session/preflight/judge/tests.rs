@@ -37,6 +37,7 @@ fn readings(info: String) -> Readings {
         settings,
         loads_truncated_aof: false,
         repairs_aof: false,
+        may_reply_early: false,
         refusal: None,
         missing: Ok(Vec::new()),
         must_poll: false,
@@ -79,12 +80,36 @@ fn healthy_server_passes() {
 }
 
 #[test]
+fn every_aof_defect_gets_its_remedy() {
+    let readings = Readings { repairs_aof: true, may_reply_early: true, ..readings(info(&[])) };
+
+    for (trusts_aof, severity) in [(true, Severity::Warning), (false, Severity::Note)] {
+        let found = bad(&readings, &Client { trusts_aof, ..HERE });
+        let [threads, repair] = &found[..] else { panic!("{found:?}") };
+
+        assert!(threads.advice().unwrap().contains("`io-threads 1`"));
+        assert!(repair.advice().unwrap().contains("`aof-load-corrupt-tail-max-size 0`"));
+        assert_eq!([threads.severity(), repair.severity()], [severity; 2]);
+    }
+}
+
+#[test]
+fn unreadable_io_threads_are_left_to_the_operator() {
+    let settings = [(); 5].map(|()| Err(denied()));
+    let setup = aof::setup(&Readings { settings, may_reply_early: true, ..readings(info(&[])) }, "locker");
+
+    assert_eq!(setup.defects, []);
+    assert!(setup.missing_settings.contains(&"io-threads 1"), "{setup:?}");
+}
+
+#[test]
 fn empty_info_is_only_unknown() {
     let readings = Readings {
         info: String::new(),
         settings: [(); 5].map(|()| Err(denied())),
         loads_truncated_aof: false,
         repairs_aof: false,
+        may_reply_early: false,
         refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
@@ -264,7 +289,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, may_reply_early: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
         let kinds = judge(&readings, &HERE).findings;
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
