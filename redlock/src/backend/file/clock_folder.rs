@@ -2,7 +2,9 @@
 //!
 //! Each combination of boot and time namespace has its own folder, because times from different
 //! clocks cannot be compared. While any process uses a folder, processes with a different clock are
-//! refused.
+//! refused. Time namespaces without an offset share the folder of the initial namespace. Clients up
+//! to 0.2.9 gave each of them its own folder, which we share while it is in use, and rename
+//! afterwards.
 //!
 //! On macOS the folder has the same name after every boot, and contains a *stamp* file with the
 //! boot id. A folder stamped by another boot is replaced, unless a process is using it. Clients up
@@ -25,6 +27,8 @@ use crate::node::NodeErrorKind;
 pub(super) struct Folders {
     /// The folder for this process's clock. It may not exist yet.
     pub(super) own: PathBuf,
+    /// The name that `own` should get, if it has a former name and no process uses it.
+    new_name: Option<PathBuf>,
     /// Folders of other clocks that no process uses.
     abandoned: Vec<PathBuf>,
     pub(super) stamp: Stamp,
@@ -60,7 +64,11 @@ impl Folders {
             root.remove(&old)?;
         }
 
-        let (own, _) = root.make_folder(&self.own)?;
+        if let Some(name) = &self.new_name {
+            renameat(root, &self.own, root, name).map_err(cannot("rename", &root.path.join(&self.own)))?;
+        }
+
+        let (own, _) = root.make_folder(self.new_name.as_ref().unwrap_or(&self.own))?;
         if self.stamp != Stamp::Current
             && let Some(boot) = machine.stamp()
         {
@@ -89,10 +97,14 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
         }
     }
 
-    let own = match used.as_slice() {
-        [] => PathBuf::from(machine.folder()),
-        [only] if has_our_clock(only, machine, file_system) => only.clone(),
-        [other, ..] => return Err(foreign(&root.path, other)),
+    let name = PathBuf::from(machine.folder());
+    let former = machine.former_folder().map(PathBuf::from);
+    let (own, new_name) = match (used.as_slice(), former) {
+        // The former folder may still have locks that were left to expire.
+        ([], Some(former)) if unused.contains(&former) && !unused.contains(&name) => (former, Some(name)),
+        ([], _) => (name, None),
+        ([only], _) if has_our_clock(only, machine, file_system) => (only.clone(), None),
+        ([other, ..], _) => return Err(foreign(&root.path, other)),
     };
     unused.retain(|path| *path != own);
 
@@ -100,12 +112,13 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
         None => Stamp::Current,
         Some(boot) => classify(read_stamp(root, &own)?.as_deref(), boot, !used.is_empty()),
     };
-    Ok(Folders { own, abandoned: unused, stamp })
+    Ok(Folders { own, new_name, abandoned: unused, stamp })
 }
 
 /// Whether the processes that use this folder have the same clock as this one.
 fn has_our_clock(folder: &Path, machine: &Machine, file_system: FileSystem) -> bool {
-    if folder == Path::new(&machine.folder()) {
+    let has_former_name = machine.former_folder().is_some_and(|former| folder == Path::new(&former));
+    if has_former_name || folder == Path::new(&machine.folder()) {
         return true;
     }
 
@@ -147,7 +160,8 @@ fn is_in_use(root: &Folder, name: &Path) -> Result<bool> {
 fn foreign(root: &Path, folder: &Path) -> Failure {
     let problem = format!(
         "{} is in use by processes with another clock ({} is locked). They run in another time namespace \
-         or on another machine, and cannot share locks with this one; use another directory",
+         or on another machine, and cannot share locks with this one; use another directory. If they are \
+         containers of this machine with version 0.2.9 or earlier, upgrade them instead",
         root.display(),
         root.join(folder).join("alive").display()
     );
@@ -195,6 +209,25 @@ mod tests {
         let record = add_record(&on_boot(&root, "B"));
         drop(on_boot(&root, "B"));
         assert!(record.exists());
+    }
+
+    #[test]
+    #[cfg(feature = "testing")]
+    fn folder_of_a_released_client_is_shared_and_then_renamed() {
+        let root = TempDir::new().unwrap();
+        let container = |namespace| Machine::without_offset("A".to_owned(), namespace);
+        let released = open_as(&root, &Machine::new("A".to_owned(), 7), Access::Write).unwrap();
+        let record = add_record(&released);
+        assert_eq!(open_as(&root, &container(7), Access::Write).unwrap().folder.path, released.folder.path);
+        drop(released);
+
+        assert!(open_as(&root, &container(7), Access::Read).is_some());
+        assert!(record.exists(), "a query changes nothing");
+
+        let upgraded = open_as(&root, &container(7), Access::Write).unwrap();
+        let other = open_as(&root, &container(8), Access::Write).unwrap();
+        assert_eq!(other.folder.path, upgraded.folder.path);
+        assert!(other.folder.path.join("locks/job").exists());
     }
 
     #[test]
