@@ -13,8 +13,7 @@
 //!   disk.
 //! * Files of unused locks are removed as new ones are created, each after its fencing retention.
 //!   Files of released locks are removed earlier if the file system is nearly full. Tokens keep
-//!   increasing in both cases, unless a process stalls while another one uses and removes the same
-//!   new name, and is then killed just after it has created that file again.
+//!   increasing in both cases.
 //! * All users of a directory must have the same clock. Known network file systems are rejected, as
 //!   is a process whose time namespace differs from that of the directory's current users, unless
 //!   neither has an offset. Containers of one machine share its clock, whatever boot id they show.
@@ -270,47 +269,43 @@ impl FileNode {
         key: &Key,
         decide: impl Fn(Rules, &Record) -> Decision<T>,
     ) -> Result<Step<T>> {
-        let found = directory.take(key, || self.env.now())?;
-        let record = match &found {
-            Found::Busy => return Ok(Step::Again),
-            Found::Nothing => Record::default(),
-            Found::Locked(locked) => locked.record.clone(),
-        };
+        let mut found = directory.take(key, || self.env.now())?;
+        loop {
+            let record = match &found {
+                Found::Busy => return Ok(Step::Again),
+                Found::Nothing => Record::default(),
+                Found::Locked(locked) => locked.record.clone(),
+            };
 
-        // A sweep may have removed this lock's counter, so start a new counter at the floor, which
-        // is at least as high as every removed one.
-        let floor = if record.counter == 0 { directory.floor()? } else { 0 };
-        let clocks = Clocks::read(&*self.env);
-        let rules = Rules { now: clocks.now, wall: clocks.wall, floor, protections: self.protections };
-        let (value, new) = decide(rules, &record);
-        let Some(new) = new else { return Ok(Step::Done(value)) };
+            // A sweep may have removed this lock's counter, so start a new counter at the floor,
+            // which is at least as high as every removed one.
+            let floor = if record.counter == 0 { directory.floor()? } else { 0 };
+            let clocks = Clocks::read(&*self.env);
+            let rules = Rules { now: clocks.now, wall: clocks.wall, floor, protections: self.protections };
+            let (value, new) = decide(rules, &record);
+            let Some(new) = new else { return Ok(Step::Done(value)) };
 
-        // Only the directory's mark survives a power failure, so the mark must be at least as high
-        // as a counter before we grant it.
-        if new.counter > directory.mark() {
-            return Ok(Step::Reserve(new.counter));
+            // Only the directory's mark survives a power failure, so the mark must be at least as
+            // high as a counter before we grant it.
+            if new.counter > directory.mark() {
+                return Ok(Step::Reserve(new.counter));
+            }
+
+            if let Found::Locked(locked) = found {
+                locked.write(key, &new)?;
+                drop(locked);
+                if record == Record::default() {
+                    directory.sweep(clocks);
+                }
+                return Ok(Step::Done(value));
+            }
+
+            // Until our file exists, another process may use this lock and sweep it. So publish a
+            // blank record, keep it locked, and decide again with the current floor.
+            let created = directory.with_space(clocks, || directory.create(key, Record::default()))?;
+            let Some(created) = created else { return Ok(Step::Again) };
+            found = Found::Locked(created);
         }
-
-        if let Found::Locked(locked) = found {
-            locked.write(key, &new)?;
-            return Ok(Step::Done(value));
-        }
-
-        let created = directory.with_space(clocks, || directory.create(key, new.clone()))?;
-        let Some(created) = created else { return Ok(Step::Again) };
-
-        // If the floor has risen since we read it, another process may have used this lock and
-        // swept its file in between. Our counter could then be too low, so undo the grant before
-        // anybody can read it.
-        if directory.floor()? != floor {
-            created.write(key, &Record { written: clocks.now, ..Record::default() })?;
-            return Ok(Step::Again);
-        }
-
-        // Sweep only after the check above, because a sweep raises the floor.
-        drop(created);
-        directory.sweep(clocks);
-        Ok(Step::Done(value))
     }
 
     /// Returns the stored record and the current time.

@@ -1,6 +1,7 @@
 //! Tests for races in which another process acts between two system calls of a request.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::fs::{FlockOperation, OFlags, flock};
@@ -39,13 +40,15 @@ impl Fixture {
         self.directory.create(&self.key, Record { counter, ..Record::default() }).unwrap().unwrap();
     }
 
-    /// Writes the first counter of a name. `rival` runs after the read.
-    fn write_after(&self, rival: impl Fn()) -> Step<()> {
+    /// Writes the first counter of a name. `rival` runs after the first read.
+    fn write_after(&self, rival: impl Fn()) -> Result<Step<()>> {
+        let once = Once::new();
         let decide = |rules: Rules, _: &Record| {
-            rival();
-            ((), Some(Record { counter: rules.floor + 1, ..Record::default() }))
+            once.call_once(&rival);
+            let kept = rules.now + Duration::from_secs(600);
+            ((), Some(Record { counter: rules.floor + 1, kept, ..Record::default() }))
         };
-        self.node.change(&self.directory, &self.key, decide).unwrap()
+        self.node.change(&self.directory, &self.key, decide)
     }
 
     fn stored_counter(&self) -> u64 {
@@ -55,19 +58,38 @@ impl Fixture {
 }
 
 #[test]
-fn counter_below_a_new_floor_is_taken_back() {
+fn first_counter_is_above_a_floor_that_rose_meanwhile() {
     let fixture = Fixture::new();
-    let sweep = || assert!(fixture.directory.raise_floor(fixture.floor() + 9).unwrap());
+    let swept = fixture.floor() + 9;
+    let sweep = || assert!(fixture.directory.raise_floor(swept).unwrap());
 
-    assert!(matches!(fixture.write_after(sweep), Step::Again));
+    assert!(matches!(fixture.write_after(sweep), Ok(Step::Done(()))));
+    assert_eq!(fixture.stored_counter(), swept + 1);
+}
+
+/// A process that is killed at this point leaves the same file.
+#[test]
+fn failure_after_creating_the_file_leaves_it_blank() {
+    let fixture = Fixture::new();
+    let break_floor = || fixture.directory.folder.remove("floor").unwrap();
+
+    assert!(fixture.write_after(break_floor).is_err());
     assert_eq!(fixture.stored_counter(), 0);
+}
+
+#[test]
+fn request_that_writes_nothing_creates_no_file() {
+    let Fixture { node, directory, key, parent: _parent } = Fixture::new();
+
+    assert!(matches!(node.change(&directory, &key, |_, _| ((), None)), Ok(Step::Done(()))));
+    assert!(!directory.path(&key).exists());
 }
 
 #[test]
 fn only_one_creator_of_a_file_wins() {
     let fixture = Fixture::new();
 
-    assert!(matches!(fixture.write_after(|| fixture.create(7)), Step::Again));
+    assert!(matches!(fixture.write_after(|| fixture.create(7)), Ok(Step::Again)));
     assert_eq!(fixture.stored_counter(), 7);
 }
 
