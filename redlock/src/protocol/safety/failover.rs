@@ -25,7 +25,7 @@
 //!
 //! | the replica | effect |
 //! |---|---|
-//! | hangs | Renewals wait as above. Leaders keep running, because locks with a TTL below 19 s are renewed earlier, up to twice as often |
+//! | hangs | Renewals wait as above. Leaders keep running, because locks with a TTL below 19 s are renewed earlier, up to twice as often. Once the master drops it, grants wait as if it had stopped |
 //! | stops | Grants wait until the sentinels have replied, because a proxy can refuse connections to a promoted replica too. If a sentinel hangs, that takes a sixth of the TTL and at most 1 s |
 //! | vanishes without refusing connections | Grants wait once, for one node timeout. With a node timeout above 2 s, grants with a TTL above 40 s fail for the rest of that time |
 //! | vanishes, while a sentinel is silent or denies `+sentinel\|replicas` | Grants wait for 1 s. They stop for up to 10 s if the replica's address still accepts connections, as behind a proxy |

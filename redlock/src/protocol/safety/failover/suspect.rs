@@ -129,7 +129,7 @@ pub(super) struct Suspect<A> {
     pub(super) address: A,
     /// When this client noticed that the replica had left.
     since: Instant,
-    /// How long the replica had already been silent when it left.
+    /// How long the replica had been silent at our last check before it left.
     earlier_silence: Duration,
     /// The result of the latest query to this replica. It is `Silent` until the first query has
     /// ended.
@@ -168,16 +168,12 @@ impl<A: Clone> Suspect<A> {
             return Decision::Refuse(Objection::Reported(self.address.clone()));
         }
 
-        // Accept the grant if the replica had long been silent when it left, because sentinels
-        // never promote such a replica.
-        if self.earlier_silence >= MAX_SILENCE {
-            return Decision::Count(Vec::new());
-        }
-
         if sentinels == SentinelEvidence::Pending {
-            // If the replica seems to have stopped, wait only briefly for the sentinels. Stopping a
-            // replica is routine, and must not block lock holders just because a sentinel hangs.
-            if self.seems_stopped() && self.report_wait >= max_wait(grant.ttl) {
+            // If the replica seems to have stopped or hung, wait only briefly for the sentinels.
+            // That is routine, and must not block lock holders just because a sentinel hangs. Do
+            // wait, though: a hung replica may have recovered since we last saw its lag.
+            let seems_down = self.seems_stopped() || self.earlier_silence >= MAX_SILENCE;
+            if seems_down && self.report_wait >= max_wait(grant.ttl) {
                 return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
             }
             return Decision::Wait;

@@ -173,15 +173,40 @@ fn promotion_ends_when_the_replica_returns_or_is_never_named() {
     }
 }
 
-#[test]
-fn long_silence_stops_no_grant() {
+/// Replica 2 has left, and lagged for a long time in the listing before.
+fn after_long_lag() -> ReplicaSet<u8> {
     let mut set = ReplicaSet::default();
     let mut stalled = listing(0, &[(2, 0)]);
     stalled.replicas[0].lag = MAX_SILENCE;
     set.update(stalled, at(0));
 
     assert!(list(&mut set, 0, &[]));
-    assert_eq!(decide(&set, &acquire(3_000), 0), COUNTS);
+    set
+}
+
+#[test]
+fn outdated_lag_does_not_hide_a_promotion() {
+    let mut set = after_long_lag();
+    assert_eq!(decide(&set, &acquire(3_000), 0), Decision::Wait);
+
+    report(&mut set, Failover, 0);
+    assert_eq!(decide(&set, &acquire(3_000), 0), Decision::Refuse(Objection::Reported(2)));
+}
+
+#[test]
+fn long_silence_stops_no_grant() {
+    let unexplained = || Decision::Count(vec![Gap::Unexplained(2)]);
+
+    for (sentinels, waited, expected) in [
+        (NoFailover, 0, COUNTS),
+        (Inconclusive, 0, unexplained()),
+        (Pending, 499, Decision::Wait),
+        (Pending, 500, unexplained()),
+    ] {
+        let mut set = after_long_lag();
+        report(&mut set, sentinels, waited);
+        assert_eq!(decide(&set, &acquire(3_000), waited), expected, "{sentinels:?} after {waited} ms");
+    }
 }
 
 #[test]
@@ -190,6 +215,7 @@ fn new_client_counts_the_shortest_silence_that_sentinels_report() {
     set.announce(2, MAX_SILENCE);
     set.announce(2, Duration::from_secs(1));
     assert!(list(&mut set, 0, &[]));
+    report(&mut set, Inconclusive, 0);
     assert_eq!(decide(&set, &acquire(3_000), 0), Decision::Wait);
 
     report(&mut set, NoFailover, 0);

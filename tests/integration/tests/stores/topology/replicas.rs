@@ -81,6 +81,52 @@ fn report_of_a_sentinel_outweighs_a_refused_connection() {
     assert!(error.detail.contains("a sentinel reports a promotion"), "{error}");
 }
 
+/// Pauses the first replica until its master reports a long lag, and returns a client that has seen
+/// that lag.
+fn holder_beside_a_hung_replica(group: &RedisSentinels) -> Arc<dyn Node> {
+    let node = holder(by_sentinels(group));
+    group.server(1).pause().unwrap();
+    eventually("the replica lags by more than 10 s", || {
+        let info = group.server(0).command(&["INFO", "replication"]).unwrap();
+        let mut lags = info.text().unwrap().lines().filter_map(|line| line.split_once(",lag="));
+        lags.any(|(_, lag)| lag.split(',').next().unwrap().parse::<u32>().unwrap() > 10)
+    });
+
+    assert!(is_granted(&acquire(&node, "b", 1)));
+    node
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn promotion_right_after_a_long_lag_stops_grants() {
+    let group = slow_sentinels();
+    let node = holder_beside_a_hung_replica(&group);
+    let promoted = group.server(1);
+
+    promoted.resume().unwrap();
+    rename(&group, 0, promoted);
+    promoted.promote().unwrap();
+    await_replicas(group.server(0), 1);
+
+    let vote = acquire(&node, "c", 2);
+    assert!(vote.is_err(), "{vote:?}");
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn dropped_replica_beside_a_hung_sentinel_fails_no_grant() {
+    let group = slow_sentinels();
+    let node = holder_beside_a_hung_replica(&group);
+
+    // The other replica connects again.
+    group.server(0).command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
+    group.sentinel(2).pause().unwrap();
+    await_replicas(group.server(0), 1);
+
+    assert_renews(&node);
+    assert!(is_granted(&acquire(&node, "c", 2)));
+}
+
 #[test]
 fn wait_has_a_connection_of_its_own() {
     let group = slow_sentinels();

@@ -11,6 +11,7 @@ fn later_report_of_a_long_silence_excuses_no_replica() {
     set.announce(2, MAX_SILENCE);
 
     list(&mut set, 0, &[]);
+    report(&mut set, Inconclusive, 0);
     assert_eq!(decide(&set, &acquire(3_000), 0), Decision::Wait);
 }
 
