@@ -115,6 +115,12 @@ impl LockRequest {
                 return refusal;
             }
 
+            // This is not one of the refusals above, because the owner may hold the lock. It must
+            // then stay tracked, so that it is removed when its TTL ends.
+            if attempt.seen.has_foreign_data {
+                return Err(wrong_type(shared, &paths.name));
+            }
+
             let count = match attempt.count() {
                 Ok(count) => count,
                 Err(refusal) => return Ok(refusal),
@@ -163,7 +169,7 @@ impl Attempt<'_> {
             }
             return clash::refusal(shared, paths, seen).map(Err);
         };
-        let Some(holder) = &lock.holder else { return Some(Err(wrong_type(shared, paths))) };
+        let Some(holder) = &lock.holder else { return Some(Err(wrong_type(shared, &paths.lock))) };
 
         let skips_owner_check =
             matches!(request.kind, RequestKind::Extend { .. }) && !shared.protections.extend_owner_check();
@@ -468,11 +474,10 @@ pub(super) fn too_many_conflicts(shared: &ZooKeeperState) -> NodeError {
     shared.error(NodeErrorKind::NotReady, detail)
 }
 
-pub(super) fn wrong_type(shared: &ZooKeeperState, paths: &NamePaths) -> NodeError {
+pub(super) fn wrong_type(shared: &ZooKeeperState, path: &str) -> NodeError {
     let detail = format!(
-        "{} contains data that this lock did not write, such as a lock with another prefix; set another \
-         prefix, give the lock another name, or remove it",
-        paths.lock
+        "{path} contains data that this lock did not write, such as another program's data or a lock with \
+         another prefix; set another prefix, give the lock another name, or remove it"
     );
     shared.error(NodeErrorKind::WrongType, detail)
 }

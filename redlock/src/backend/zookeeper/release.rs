@@ -106,7 +106,7 @@ impl ZooKeeperState {
         };
 
         let inspection = Inspection::new(true, remaining(self, &lock)).with_counter(counter);
-        let Some(holder) = lock.holder else { return Err(wrong_type(self, &paths)) };
+        let Some(holder) = lock.holder else { return Err(wrong_type(self, &paths.lock)) };
         Ok(inspection.of_owner(OwnerId::of_stored(holder.owner.as_bytes()), holder.description))
     }
 

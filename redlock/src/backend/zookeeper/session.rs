@@ -65,6 +65,8 @@ pub(super) struct NameState {
     /// Whether the name's znode is ephemeral, which means that it is a lock or a waiter of another
     /// prefix.
     pub(super) is_anothers_lock: bool,
+    /// Whether the name's znode has data that is not a counter, and so belongs to another program.
+    pub(super) has_foreign_data: bool,
     /// The parent znode. It is read only if the name could be mistaken for another prefix's lock.
     pub(super) above: Option<Above>,
 }
@@ -205,8 +207,9 @@ impl Session {
         let name = found(name)?;
         let is_anothers_lock = name.as_ref().is_some_and(|(_, stat)| stat.ephemeral_owner != 0);
 
-        // Data that is not a valid counter is treated as a missing counter, and will be
-        // overwritten.
+        // An empty znode is a name without a counter, such as the folder of a nested prefix.
+        let has_foreign_data =
+            name.as_ref().is_some_and(|(data, _)| !data.is_empty() && Counter::parse(data).is_none());
         let counter = name.map(|(data, stat)| (Counter::parse(&data).unwrap_or_default(), stat.version));
 
         let lock = found(lock)?.map(|(data, stat)| StoredLock {
@@ -215,7 +218,7 @@ impl Session {
             written: stat.mtime,
         });
         let above = above?.map(|(data, stat)| Above::new(&data, stat.version));
-        Ok(NameState { counter, lock, is_anothers_lock, above })
+        Ok(NameState { counter, lock, is_anothers_lock, has_foreign_data, above })
     }
 
     /// The time until which the session is certain to live, if a write sent at `sent` succeeds.

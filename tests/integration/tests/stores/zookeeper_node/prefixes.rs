@@ -1,7 +1,10 @@
-//! Nested prefixes, where a part of one prefix is a lock name under another.
+//! Nested prefixes, where a part of one prefix is a lock name under another, and prefixes that
+//! another program uses too.
 
 use redlock::node::NodeErrorKind;
+use zookeeper_client::{Acls, CreateMode};
 
+use super::delayed::plain_client;
 use super::*;
 
 /// Checks that an acquire failed permanently because of a clash at `path`.
@@ -46,4 +49,28 @@ fn existing_name_wins_a_clash_of_prefixes() {
     release(&inner, "lock", 1);
     clash(acquire(&outer, "jobs", 2, 40_000), "/app/jobs/lock");
     assert!(counter(acquire(&inner, "lock", 1, 40_000)) > first);
+}
+
+#[test]
+fn data_of_another_program_is_never_overwritten() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let node = connected(config(&ensemble, "app"));
+    let (runtime, program) = plain_client(&ensemble);
+    let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    runtime.block_on(program.create("/app/config", b"db=primary", &options)).unwrap();
+    runtime.block_on(program.create("/app/empty", b"", &options)).unwrap();
+
+    clash(acquire(&node, "config", 1, 40_000), "/app/config contains");
+    assert_eq!(ensemble.data("/app/config").unwrap().unwrap(), b"db=primary");
+    assert_eq!(locked(&ensemble, "/app"), 0);
+
+    // An empty znode has nothing to lose.
+    counter(acquire(&node, "empty", 1, 40_000));
+
+    // The data may also arrive while the lock is held. The lock can still be released then.
+    runtime.block_on(program.set_data("/app/empty", b"db=standby", None)).unwrap();
+    clash(extend(&node, "empty", 1, 40_000), "/app/empty contains");
+    release(&node, "empty", 1);
+    assert_eq!(ensemble.data("/app/empty").unwrap().unwrap(), b"db=standby");
+    assert_eq!(locked(&ensemble, "/app"), 0);
 }
