@@ -39,7 +39,7 @@ pub(crate) struct Server {
     /// Whether the server was promoted from a replica, and so has its former master's data.
     pub(crate) was_promoted: bool,
     /// Whether the server is a member of a Cluster.
-    is_member: bool,
+    pub(crate) is_member: bool,
     /// The uptime that the process reports.
     pub(crate) uptime: Duration,
 }

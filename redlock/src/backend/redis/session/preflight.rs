@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{BoxFuture, join, join4, join5};
+use futures::future::{BoxFuture, OptionFuture, join, join5};
 
 use super::aof::{IO_THREADS, REPAIR_LIMIT, judge_restart, may_reply_early, read_replay, read_settings};
 use super::marker::{self, Marker};
@@ -101,6 +101,8 @@ pub(crate) struct Readings {
     /// Whether I/O threads may reply before the AOF is written. Also set if that depends on a
     /// setting that could not be read.
     may_reply_early: bool,
+    /// Whether the server would accept writes as a replica, and this client would not notice.
+    hides_demotion: bool,
     /// The server's error reply to a test write, if it refused that write.
     refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
@@ -239,12 +241,15 @@ fn read<'a>(
         let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
         let truncated = setting(connection, "aof-load-truncated", may_read.clone());
         let io_threads = setting(connection, IO_THREADS, may_read.clone());
-        let repair_limit = setting(connection, REPAIR_LIMIT, may_read);
+        let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
+        let read_only = relies_on_read_only(&state.config, server)
+            .then(|| setting(connection, "replica-read-only", may_read));
         let user = examine_default_user(state, config, connection, server, permissions);
 
         let optional = join5(settings, pauses, truncated, io_threads, repair_limit);
-        let (info, checked, optional, user) =
-            join4(connection.command("INFO", vec![]), check, optional, user).await;
+        let (info, checked, optional, read_only, user) =
+            join5(connection.command("INFO", vec![]), check, optional, OptionFuture::from(read_only), user)
+                .await;
         let (mut settings, pauses, truncated, io_threads, repair_limit) = optional;
 
         // The server may have become a replica since it was last identified.
@@ -276,6 +281,7 @@ fn read<'a>(
             loads_truncated_aof: truncated.as_deref() == Ok("yes"),
             repairs_aof: repair_limit.is_ok_and(|bytes| bytes != "0"),
             may_reply_early: may_reply_early(server, io_threads.as_deref().ok()),
+            hides_demotion: matches!(read_only, Some(Ok(value)) if value == "no"),
             refusal,
             missing,
             must_poll,
@@ -283,6 +289,13 @@ fn read<'a>(
             may_replay: user.may_replay,
         })
     })
+}
+
+/// Whether only a READONLY error would tell this client that the server has become a replica. The
+/// restart guard sees the new master's marker, a client of sentinels checks the role after each
+/// grant, and a member of a Cluster redirects.
+fn relies_on_read_only(config: &RedisConfig, server: &Server) -> bool {
+    !config.restart_guard && !config.topology.has_sentinels() && !server.is_member
 }
 
 /// The fields of [`Readings`] that describe the default user.

@@ -1,11 +1,13 @@
 //! The finding for each server setting, and its effect on a build.
 
 use std::fs;
+use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::node::NodeErrorKind;
 use redlock::preflight::{FindingKind, Persistence, Severity};
 use redlock::testing::servers::RedisServer;
+use redlock_testkit::markdown;
 use redlock_testkit::support::eventually;
 
 use crate::preflight::{build, builder, good_fleet, look_at, none, only, refused, set, unreadable, user};
@@ -185,4 +187,25 @@ fn later_clients_find_a_changed_setting() {
     let report = block_on(client.preflight(&nodes)).unwrap();
     let evicts = only(&report, Severity::Error, |kind| matches!(kind, FindingKind::Evicts { .. }));
     assert!(refused(client).0.iter().any(|found| found.to_string() == evicts.to_string()));
+}
+
+#[test]
+fn writable_replica_is_reported_only_without_the_restart_guard() {
+    let is_about_it = |kind: &FindingKind| kind.to_string().contains("replica-read-only");
+    let server = RedisServer::start().unwrap();
+    let unguarded = build([server.admin_url()]);
+    none(&block_on(unguarded.preflight()), is_about_it);
+
+    set(&server, "replica-read-only", "no");
+    let finding = only(&block_on(unguarded.preflight()), Severity::Warning, is_about_it);
+    let guarded = builder([server.admin_url()]).restart_guard(true).max_ttl(Duration::from_secs(60));
+    none(&block_on(block_on(guarded.init()).unwrap().preflight()), is_about_it);
+
+    // With the advised setting, the server stops granting as soon as it is demoted.
+    let advice = finding.advice().unwrap();
+    let (name, value) = markdown::code(&advice).next().unwrap().split_once(' ').unwrap();
+    set(&server, name, value);
+    let successor = RedisServer::start().unwrap();
+    server.command(&["REPLICAOF", "127.0.0.1", &successor.port().to_string()]).unwrap();
+    assert!(block_on(unguarded.lock("job").try_acquire()).is_err());
 }

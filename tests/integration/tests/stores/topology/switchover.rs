@@ -67,6 +67,21 @@ fn old_master_grants_nothing_until_the_sentinels_switch() {
     assert_eq!(new.lock_keys().unwrap(), ["redlock:a", "redlock:d"]);
 }
 
+/// Preflight does not warn about `replica-read-only no` here, because each grant checks the role.
+#[test]
+fn writable_replica_grants_nothing() {
+    let group = slow_sentinels();
+    let (old, new) = (group.server(0), group.server(1));
+    old.command(&["CONFIG", "SET", "replica-read-only", "no"]).unwrap();
+    let node = connected(by_sentinels(&group));
+    let findings = block_on(Arc::clone(&node).examine()).unwrap().findings;
+    assert!(!format!("{findings:?}").contains("replica-read-only"), "{findings:?}");
+
+    old.command(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
+
+    assert!(!is_granted(&acquire(&node, "a", 1)));
+}
+
 #[test]
 fn lost_or_returned_replicas_fail_no_grant() {
     let group = slow_sentinels();

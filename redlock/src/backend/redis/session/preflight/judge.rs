@@ -83,6 +83,7 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Examination {
     judgement.disk_failures(readings);
     judgement.replay(readings);
     judgement.replicas(readings, client);
+    judgement.demotion(readings);
     judgement.idle_timeout(readings);
     judgement.connection_limit(readings);
     judgement.permissions(readings, client);
@@ -269,6 +270,20 @@ impl Judgement<'_> {
             let what = "whether a backup that connects as a replica causes a quarantine (repl-backlog-ttl)";
             self.unread.push((what.to_owned(), why.clone()));
         }
+    }
+
+    /// Reports a server that would keep granting locks as a replica.
+    fn demotion(&mut self, readings: &Readings) {
+        if !readings.hides_demotion {
+            return;
+        }
+
+        self.found.push(FindingKind::Other {
+            severity: Severity::Warning,
+            what: "would keep granting locks after a failover has made it a replica (replica-read-only no)"
+                .to_owned(),
+            advice: Some("set `replica-read-only yes` there".to_owned()),
+        });
     }
 
     fn forgets(&mut self, persistence: Persistence) {

@@ -38,6 +38,7 @@ fn readings(info: String) -> Readings {
         loads_truncated_aof: false,
         repairs_aof: false,
         may_reply_early: false,
+        hides_demotion: false,
         refusal: None,
         missing: Ok(Vec::new()),
         must_poll: false,
@@ -110,6 +111,7 @@ fn empty_info_is_only_unknown() {
         loads_truncated_aof: false,
         repairs_aof: false,
         may_reply_early: false,
+        hides_demotion: false,
         refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
@@ -289,7 +291,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, may_reply_early: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, may_reply_early: false, hides_demotion: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
         let kinds = judge(&readings, &HERE).findings;
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
