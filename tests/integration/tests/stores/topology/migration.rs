@@ -1,5 +1,8 @@
 //! Slots that change masters while their names are locked.
 
+use redlock_testkit::markdown;
+use redlock_testkit::redis_kind::RedisKind;
+
 use super::*;
 
 #[test]
@@ -37,4 +40,34 @@ fn migrating_slot_refuses_free_names_without_effect() {
     // The last refusal has started a refresh of the slots, which may still name the old master.
     acquire_eventually(&node, &other, 1);
     assert_eq!(cluster.master(1).lock_keys().unwrap(), [format!("redlock:{other}")]);
+}
+
+mod advised_write_pause_is_accepted {
+    use super::*;
+
+    /// Follows the manual, which names the setting of Redis first, and then that of Valkey.
+    fn set_pause(kind: RedisKind, position: usize) {
+        let page = include_str!("../../../../../docs/sentinel.md");
+        let advice = page.lines().find(|line| line.contains("atomic migration")).unwrap();
+        let names: Vec<_> = markdown::code(advice).collect();
+        let server = kind.options().start().unwrap();
+        let get = |name| server.command(&["CONFIG", "GET", name]).unwrap().texts()[1].parse::<u64>().unwrap();
+
+        let longer = get(names[2]) + 1_000;
+        server.command(&["CONFIG", "SET", names[position], &longer.to_string()]).unwrap();
+
+        assert_eq!(get(names[position]), longer);
+    }
+
+    #[test]
+    #[ignore = "second tier: needs Redis 8.8"]
+    fn on_redis_8_8() {
+        set_pause(RedisKind::Redis8_8, 0);
+    }
+
+    #[test]
+    #[ignore = "second tier: needs Valkey 9.1"]
+    fn on_valkey_9_1() {
+        set_pause(RedisKind::Valkey9_1, 1);
+    }
 }
