@@ -57,7 +57,7 @@ fn servers_ignore_the_users_settings_also_for_zookeeper() {
         let mut test = this_test();
         test.env(IS_CHILD, "1").env("TMPDIR", directory).env("JAVA_TOOL_OPTIONS", "-XX:+UseG1GC");
         test.envs(["LANG", "LC_COLLATE", "ETCD_NAME", "PGDATESTYLE"].map(|name| (name, "theirs")));
-        test.env("JDK_JAVA_OPTIONS", "-Dneeded=yes");
+        test.env("JDK_JAVA_OPTIONS", "-Xms1g -Dneeded=yes -XX:+UseParallelGC");
         finish(test.env("LD_LIBRARY_PATH", "/needed")).exits(0).prints(" 1 passed;");
         return;
     }
