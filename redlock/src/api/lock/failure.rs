@@ -20,6 +20,9 @@ use crate::id::{Instant, LockName};
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
 
+/// A healthy executor on a busy machine can poll a task this late, so errors do not blame it.
+const MIN_REPORTED_DELAY: Duration = Duration::from_millis(50);
+
 /// Remembers the most recent lock for which a call had to wait behind rivals. Used when several
 /// locks share one wait limit.
 #[derive(Default)]
@@ -197,7 +200,7 @@ fn delay_after_limit(acquisition: &Acquisition<'_>) -> Option<Duration> {
     // real reason why a much longer wait failed.
     let limit = deadline.saturating_since(request.started);
     let timeout = request.options.terms.node_timeout;
-    let tolerance = (limit / 10).clamp(timeout / 10, timeout);
+    let tolerance = (limit / 10).clamp(timeout / 10, timeout).max(MIN_REPORTED_DELAY);
 
     (delay > tolerance).then_some(delay)
 }

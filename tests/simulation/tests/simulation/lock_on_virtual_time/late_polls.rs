@@ -259,6 +259,23 @@ fn slightly_late_timer_does_not_hide_the_cause_of_a_long_wait() {
 }
 
 #[test]
+fn short_wait_blames_the_executor_only_for_a_long_delay() {
+    for (delay, is_blamed) in [(20 * MS, false), (49 * MS, false), (60 * MS, true)] {
+        let world = World::new(3);
+        let holder = world.sim.block_on(lock(&world.client().locks));
+        let client = distant_client(&world);
+        let mut waiter = client.locks.lock("a").ttl(TTL).wait_at_most(40 * MS).acquire().boxed();
+        world.sim.block_on(select(&mut waiter, world.sim.sleep(15 * MS)));
+
+        drop(holder);
+        world.sim.advance(25 * MS + delay);
+        let text = world.within(SECOND, waiter).unwrap_err().to_string();
+
+        assert_eq!(text.contains("this task was polled"), is_blamed, "{delay:?}: {text}");
+    }
+}
+
+#[test]
 fn lock_that_is_released_at_the_limit_is_reported_as_free() {
     let world = World::new(3);
     let holder = world.sim.block_on(lock(&world.client().locks));
