@@ -22,15 +22,24 @@ pub(crate) fn for_text(text: &str) -> Vec<String> {
     let mut hints = Vec::new();
     for key in FILE_ONLY_KEYS {
         if text.contains(key) {
-            hints.push(format!(
-                "{key} has no flag: put it into a file below the lines `[lock.redlock]` and `nodes = [\"URL\", ...]`, \
-                 and give --config FILE instead of the list of nodes"
-            ));
+            hints.push(needs_file(key));
         }
+    }
+
+    // Many messages have the word "quorum", so only advice to set it counts.
+    if text.contains("set quorum =") {
+        hints.push(needs_file("quorum"));
     }
 
     if text.contains("caFile") && !text.contains("REDLOCK_CA_FILE") {
         hints.push("caFile has no flag: set REDLOCK_CA_FILE".to_owned());
     }
     hints
+}
+
+fn needs_file(key: &str) -> String {
+    format!(
+        "{key} has no flag: put it into a file below the lines `[lock.redlock]` and `nodes = [\"URL\", ...]`, \
+         and give --config FILE instead of the list of nodes"
+    )
 }

@@ -18,6 +18,9 @@
 //! ```
 //!
 //! # Details of the syntax
+//! * The case of a key, and any `_` or `-` in it, are ignored: `trust_aof` and `TRUST-AOF` both
+//!   mean `trustAof`. The same goes for the tables below `[lock]`. Two spellings of one key are an
+//!   error.
 //! * The units of a duration are ns, us (or µs), ms, s, m, h and d. `"30S"` and `"1 hour 30 min"`
 //!   work too. `M` is rejected, because it could mean months.
 //! * Whitespace around an address, number or keyword is ignored. Passwords, prefixes and lock names
@@ -26,6 +29,7 @@
 //! * Some settings that *due* accepts silently are errors here: a duration that does not parse, a
 //!   certificate without its key, a pause of zero.
 //! * `host:port` does not inherit the database of the first URL, so such a list is refused.
+//! * `REDLOCK_NODES` may be in quotes, in brackets as Helm prints a list, or a JSON array.
 //! * After an `etcd://` or `zookeeper://` URL in `REDLOCK_NODES`, a part without a scheme is
 //!   another member of that ensemble.
 //! * `REDLOCK_MAX_EXPIRATION` lowers a longer `expiration` to its value.
@@ -36,6 +40,8 @@
 //! * An empty variable is an error, except for those two and `REDLOCK_PASSWORD_FILE`. These three
 //!   are ignored with a warning if their conditions are not met.
 //! * A variable that is not read, such as `REDLOCK_PREFIX` or `REDLOCK_TTL`, only causes a warning.
+//! * A host that looks like a port, as in `HOST:7001,7002`, causes a warning. So does a prefix or
+//!   directory with a line break, surrounding spaces or quotes, or an unexpanded variable.
 //! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS
 //!   must reply in plain text before it gets its password. That applies to every store and for
 //!   sentinels. A list without any TLS sends the password immediately.
@@ -67,6 +73,8 @@ mod etcd;
 mod file;
 #[cfg(feature = "memcached")]
 mod memcache;
+#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+mod node_list;
 mod reader;
 #[cfg(feature = "redis")]
 mod redis;
@@ -74,6 +82,7 @@ mod redis;
 mod servers;
 mod start;
 mod store;
+mod suspicious;
 mod timing;
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 mod tls;
@@ -85,7 +94,7 @@ mod zookeeper;
 use std::path::Path;
 
 pub use crate::api::error::config::{ConfigError, ConfigErrorKind};
-use document::{Document, Table};
+use document::{Document, Table, is_same_name};
 pub use duration::{InvalidDuration, parse_duration};
 pub use reader::Reader;
 use store::Backend;
@@ -106,6 +115,8 @@ const DUE_PREFIX: &str = "due:lock";
 pub struct Config {
     pub(crate) nodes: Vec<NodeConfig>,
     pub(crate) settings: Settings,
+    /// `None` means a majority.
+    quorum: Option<usize>,
     start_without_quorum: bool,
 }
 
@@ -156,14 +167,15 @@ fn from_document(document: &Document<'_>, lock: Option<Item>, folder: &Path) -> 
     };
     let lock = Table::lock(document, &lock)?;
     let (backend, table) = choose(&lock, tables(&lock)?)?;
-    Ok(Config {
-        settings: timing::read(&table, backend)?,
-        nodes: store::read(&table, backend, folder)?,
-        start_without_quorum: table.boolean("startWithoutQuorum")?.unwrap_or(false),
-    })
+
+    let settings = timing::read(&table, backend)?;
+    let nodes = store::read(&table, backend, folder)?;
+    let quorum = store::read_quorum(&table, &nodes)?;
+    let start_without_quorum = table.boolean("startWithoutQuorum")?.unwrap_or(false);
+    Ok(Config { nodes, settings, quorum, start_without_quorum })
 }
 
-/// The sub-tables of `[lock]`. Fails if one has an unknown key.
+/// The sub-tables of `[lock]`. Fails if a key is unknown or repeated.
 fn tables<'t>(lock: &'t Table<'_>) -> Result<Vec<(Backend, Table<'t>)>, ConfigError> {
     let mut tables = Vec::new();
     for entry in lock.entries() {
@@ -172,13 +184,16 @@ fn tables<'t>(lock: &'t Table<'_>) -> Result<Vec<(Backend, Table<'t>)>, ConfigEr
             Some(backend) => {
                 let table = entry.table()?;
                 unknown::refuse_keys(&table, backend)?;
+                table.refuse_repeated_keys()?;
                 tables.push((backend, table));
             }
-            None if entry.key == "default" => {}
+            None if is_same_name(entry.key, "default") => {}
             None if entry.is_table() => return Err(unknown::table(&entry)),
             None => return Err(unknown::key(&entry, &["default"])),
         }
     }
+
+    lock.refuse_repeated_keys()?;
     Ok(tables)
 }
 
@@ -191,7 +206,7 @@ fn choose<'t>(
 
     if let Some(entry) = lock.get("default") {
         let name = entry.text()?;
-        if let Some(chosen) = tables.into_iter().find(|(backend, _)| backend.name() == name) {
+        if let Some(chosen) = tables.into_iter().find(|(backend, _)| is_same_name(backend.name(), name)) {
             return Ok(chosen);
         }
 

@@ -5,6 +5,7 @@ mod clean_ups;
 mod errors;
 mod expiration;
 mod prefixes;
+mod quorum;
 mod recipes;
 mod restarts;
 mod running_servers;

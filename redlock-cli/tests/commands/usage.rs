@@ -90,7 +90,7 @@ fn a_wrong_environment_is_no_configuration() {
         (&[("REDLOCK_CONFIG", "a"), ("REDLOCK_NODES", "b")], "REDLOCK_CONFIG: REDLOCK_NODES is set too"),
         (&[("REDLOCK_CONFIG", "/no/such/file")], "/no/such/file"),
         (&[("REDLOCK_NODES", "redis://:hunter#2@10.0.0.1")], "write %23 for it"),
-        (&[("REDLOCK_NODES", "\"redis://10.0.0.1,redis://10.0.0.2\"")], "includes a quotation mark"),
+        (&[("REDLOCK_NODES", "\"redis://10.0.0.1,redis://10.0.0.2")], "includes a quotation mark"),
     ] {
         let ran = finish(redlock(["run", "a", "true"]).envs(environment.iter().copied())).exits(78);
         assert!(!ran.reports(expected).stderr.contains("hunter"));

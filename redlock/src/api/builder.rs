@@ -245,8 +245,11 @@ impl LocksBuilder {
         self
     }
 
-    /// How many nodes must grant a lock. The default is a majority, which is also the minimum. A
-    /// larger quorum tolerates fewer failures.
+    /// How many nodes must grant a lock (`quorum`). The default is a majority, which is also the
+    /// minimum. A larger quorum tolerates fewer failures.
+    ///
+    /// All clients of the nodes must use the same value. The `redlock` command reads it from a
+    /// configuration file.
     pub fn quorum(mut self, size: usize) -> Self {
         self.quorum = Some(size);
         self

@@ -54,7 +54,7 @@ pub(super) fn apply_connect_timeout(table: &Table<'_>, nodes: &mut [NodeConfig])
     let Some(entry) = table.get("connectTimeout") else { return Ok(()) };
     let timeout = entry.duration()?;
     if !(Duration::from_millis(10)..=Duration::from_secs(3_600)).contains(&timeout) {
-        return Err(entry.invalid("expected 10 ms to 1 h, such as \"5s\""));
+        return Err(entry.invalid_duration("expected 10 ms to 1 h, such as \"5s\""));
     }
 
     for access in nodes.iter_mut().filter_map(NodeConfig::access_mut) {

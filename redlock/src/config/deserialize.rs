@@ -14,6 +14,9 @@ use super::{Config, Reader};
 
 /// Reads the content of `[lock]` from any self-describing format, with the same keys and validation
 /// as in a file. Relative paths start in the working directory.
+///
+/// Values may come from environment variables, so a string can also stand for a Boolean, a number,
+/// or a list in the format of `REDLOCK_NODES`.
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Reader::new().deserialize(deserializer)

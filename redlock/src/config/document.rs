@@ -4,12 +4,16 @@
 //! The messages of the `toml` crate are not used, because they quote whole lines, which may contain
 //! a password.
 
+use std::collections::HashMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use toml::de::DeTable;
 
 use super::duration;
-use super::value::{Integer, Item, Lines, Value};
+#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+use super::node_list;
+use super::value::{Integer, Item, Lines, Value, parse_boolean};
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::common::login::Password;
 use crate::backend::common::typos;
@@ -23,6 +27,9 @@ pub(super) struct Document<'a> {
         allow(dead_code, reason = "a build without servers logs in nowhere")
     )]
     pub(super) password: Option<&'a Password>,
+    /// Whether a string may stand for a Boolean, a number or a list. An application's loader can
+    /// take values from environment variables, which have no types.
+    pub(super) is_loosely_typed: bool,
 }
 
 impl Document<'_> {
@@ -100,7 +107,7 @@ impl<'a> Table<'a> {
     }
 
     pub(super) fn get(&self, key: &str) -> Option<Entry<'_>> {
-        self.entries().find(|entry| entry.key == key && entry.is_set())
+        self.entries().find(|entry| is_same_name(entry.key, key) && entry.is_set())
     }
 
     pub(super) fn boolean(&self, key: &str) -> Result<Option<bool>, ConfigError> {
@@ -129,6 +136,24 @@ impl<'a> Table<'a> {
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         self.entries.iter().map(|(key, value)| Entry::new(self.document, &self.name, key, value))
+    }
+
+    /// Fails if two spellings of one key have a value. Their order is not a precedence, because
+    /// loaders merge their sources into an unordered map.
+    pub(super) fn refuse_repeated_keys(&self) -> Result<(), ConfigError> {
+        let mut spellings = HashMap::new();
+        for entry in self.entries().filter(Entry::is_set) {
+            let Some(other) = spellings.insert(normalized(entry.key), entry.key) else { continue };
+
+            let mut problem = format!("it is the same key as {}; use only one spelling", shown_key(other));
+            if self.document.is_loosely_typed {
+                problem += ". To let a variable override a file, spell the file's key like the variable, in \
+                            lower case";
+            }
+            return Err(entry.error(ConfigErrorKind::InvalidValue, problem));
+        }
+
+        Ok(())
     }
 
     /// An error that concerns the whole table.
@@ -169,13 +194,33 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn text(&self) -> Result<&'a str, ConfigError> {
-        let Value::Text(text) = self.value else { return Err(self.wrong_type("a string")) };
-        Ok(text)
+        match self.value {
+            Value::Text(text) => Ok(text),
+            // The original text is lost: a loader reads both `7` and `007` as the number 7.
+            Value::Integer(_) | Value::Float(_) | Value::Boolean(_) if self.document.is_loosely_typed => {
+                Err(self.wrong_type("a string; put it in quotes, or stop the loader from guessing types"))
+            }
+            _ => Err(self.wrong_type("a string")),
+        }
     }
 
-    /// The strings of an array, each with its line.
+    /// The trimmed string, if it may stand for a value of another type.
+    fn untyped_text(&self) -> Option<&'a str> {
+        match self.value {
+            Value::Text(text) if self.document.is_loosely_typed => Some(typos::trim(text)),
+            _ => None,
+        }
+    }
+
+    /// The items of a list of nodes or addresses, each with its line.
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-    pub(super) fn texts(&self) -> Result<Vec<(&'a str, Option<usize>)>, ConfigError> {
+    pub(super) fn list(&self) -> Result<Vec<(String, Option<usize>)>, ConfigError> {
+        if let Some(text) = self.untyped_text() {
+            let items = node_list::split(text)
+                .map_err(|problem| self.error(ConfigErrorKind::InvalidValue, problem))?;
+            return Ok(items.into_iter().map(|item| (item, self.line)).collect());
+        }
+
         let Value::Array(array) = self.value else { return Err(self.wrong_type("an array of strings")) };
 
         let mut texts = Vec::new();
@@ -184,19 +229,27 @@ impl<'a> Entry<'a> {
                 let problem = format!("found {} in the array, expected strings only", item.value.type_name());
                 return Err(self.error(ConfigErrorKind::WrongType, problem).on_line(item.line));
             };
-            texts.push((text.as_str(), item.line));
+            texts.push((text.clone(), item.line));
         }
 
         Ok(texts)
     }
 
     pub(super) fn integer(&self) -> Result<i64, ConfigError> {
+        if let Some(Ok(number)) = self.untyped_text().map(str::parse) {
+            return Ok(number);
+        }
+
         let Value::Integer(integer) = self.value else { return Err(self.wrong_type("an integer")) };
         integer.value.ok_or_else(|| self.invalid("expected a 64-bit integer"))
     }
 
     /// A number, written as a float or an integer.
     pub(super) fn number(&self) -> Result<f64, ConfigError> {
+        if let Some(Ok(number)) = self.untyped_text().map(str::parse) {
+            return Ok(number);
+        }
+
         let text = match self.value {
             Value::Float(written) | Value::Integer(Integer { written, .. }) => written,
             _ => return Err(self.wrong_type("a number such as 0.01")),
@@ -205,10 +258,16 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn boolean(&self) -> Result<bool, ConfigError> {
-        match self.value {
-            Value::Boolean(value) => Ok(*value),
-            _ => Err(self.wrong_type("true or false")),
-        }
+        let value = match self.value {
+            Value::Boolean(value) => Some(*value),
+            Value::Text(text) | Value::Integer(Integer { written: text, .. })
+                if self.document.is_loosely_typed =>
+            {
+                parse_boolean(text)
+            }
+            _ => None,
+        };
+        value.ok_or_else(|| self.wrong_type("true or false"))
     }
 
     /// A duration, written as a string with units or as an integer in nanoseconds.
@@ -227,6 +286,23 @@ impl<'a> Entry<'a> {
             }
             _ => Err(self.wrong_type(duration::EXPECTED)),
         }
+    }
+
+    /// An error for a duration that is out of range.
+    pub(super) fn invalid_duration(&self, problem: impl Display) -> ConfigError {
+        self.invalid(self.with_unit_advice(problem))
+    }
+
+    /// Explains the unit if the duration is a plain integer, which other libraries read as seconds
+    /// or milliseconds.
+    pub(super) fn with_unit_advice(&self, problem: impl Display) -> String {
+        let Value::Integer(Integer { value: Some(number @ 1..), .. }) = self.value else {
+            return problem.to_string();
+        };
+
+        format!(
+            "a plain integer means nanoseconds, so add a unit, as in \"{number}ms\" or \"{number}s\"; {problem}"
+        )
     }
 
     pub(super) fn wrong_type(&self, expected: &str) -> ConfigError {
@@ -263,7 +339,7 @@ impl<'a> Entry<'a> {
         if matches!(kind, ConfigErrorKind::UnknownKey | ConfigErrorKind::UnknownBackend) {
             return typos::look_alike(self.key);
         }
-        if self.key.to_lowercase().ends_with("password") {
+        if normalized(self.key).ends_with("password") {
             return None;
         }
 
@@ -289,11 +365,21 @@ fn may_contain_secret(text: &str) -> bool {
     text.contains(['@', '='])
 }
 
+/// Whether two spellings name the same key or table, as `trustAof` and `TRUST_AOF` do.
+pub(super) fn is_same_name(one: &str, other: &str) -> bool {
+    normalized(one) == normalized(other)
+}
+
+/// The name in lower case, and without separators.
+pub(super) fn normalized(name: &str) -> String {
+    name.replace(['_', '-'], "").to_ascii_lowercase()
+}
+
 /// Formats a key as in TOML: without quotes if possible.
 pub(super) fn shown_key(key: &str) -> String {
     // In YAML, `password:secret` without a space is one key, and so is `password secret`.
     let mut separator = key.find([':', '=']);
-    if separator.is_none() && key.contains("assword") {
+    if separator.is_none() && key.to_ascii_lowercase().contains("assword") {
         separator = key.find(' ');
     }
     if let Some(separator) = separator {

@@ -6,14 +6,13 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-#[cfg(feature = "redis")]
-use super::redis;
 use super::store::Backend;
+use super::value::parse_boolean;
 use super::{Config, Reader, duration, timing};
 use super::{ConfigError, ConfigErrorKind};
-use crate::api::builder::NodeConfig;
 #[cfg(feature = "redis")]
-use crate::api::builder::backend_of;
+use super::{node_list, redis};
+use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Password;
 use crate::backend::common::typos;
 #[cfg(feature = "redis")]
@@ -54,11 +53,9 @@ pub(super) fn load(
 }
 
 fn with_trust_aof(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
-    match trimmed(value).to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "1" => config.with_trust_aof(true, TRUST_AOF),
-        "false" | "no" | "off" | "0" => config.with_trust_aof(false, TRUST_AOF),
-        _ => Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
-    }
+    let on = parse_boolean(&value.to_string_lossy())
+        .ok_or_else(|| error(TRUST_AOF, "expected true, false, 1 or 0"))?;
+    config.with_trust_aof(on, TRUST_AOF)
 }
 
 fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
@@ -76,8 +73,7 @@ fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
 /// clients to other keys.
 pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
     let keys = Backend::ALL.into_iter().flat_map(Backend::own_keys).chain(timing::KEYS);
-    let names: BTreeSet<_> =
-        keys.chain(["ttl", "maxTtl", "quorum", "tls", "user"]).map(variable_of).collect();
+    let names: BTreeSet<_> = keys.chain(["ttl", "maxTtl", "tls", "user"]).map(variable_of).collect();
     for name in names.iter().filter(|name| lookup(name).is_some()) {
         match name.as_str() {
             NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF | PASSWORD_FILE => {}
@@ -150,54 +146,21 @@ pub(super) fn from_nodes(
     Ok(Config {
         nodes: nodes(text, origin, password)?,
         settings: timing::defaults(Backend::Redlock),
+        quorum: None,
         start_without_quorum: false,
     })
 }
 
 #[cfg(feature = "redis")]
 fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<NodeConfig>, ConfigError> {
-    let urls =
-        urls(text).map_err(|problem| ConfigError::new(ConfigErrorKind::InvalidValue, origin, problem))?;
-    // Only a URL has a login, so a later piece with an `@` is the rest of one.
-    let mut after_url = urls.iter().skip_while(|url| !url.contains("://"));
-    let is_torn = after_url.any(|piece| piece.contains('@') && !piece.contains("://"));
-    let urls = urls.iter().map(String::as_str);
+    let urls = node_list::split(text)
+        .map_err(|problem| ConfigError::new(ConfigErrorKind::InvalidValue, origin, problem))?;
+
     // A template for the settings that all nodes share. Its address is not used.
     let mut defaults = RedisConfig::new("localhost");
     defaults.access.login.password = password.cloned();
-    redis::nodes::parse(urls, &defaults, password).map_err(|refused| {
-        let torn = "a user or password has a space or a comma, which separate nodes: write %20 or %2C for \
-                    it, or give the password separately";
-        ConfigError::new(refused.kind, origin, if is_torn { torn.to_owned() } else { refused.problem })
-    })
-}
-
-/// Splits a list of URLs at commas and spaces. Commas also separate the members of an ensemble,
-/// which have no scheme.
-#[cfg(feature = "redis")]
-fn urls(text: &str) -> Result<Vec<String>, String> {
-    let mut urls: Vec<String> = Vec::new();
-    let mut follows_comma = false;
-
-    for word in text.split_whitespace() {
-        follows_comma |= word.starts_with(',');
-        for (index, piece) in word.split(',').filter(|piece| !piece.is_empty()).enumerate() {
-            if let Some(url) = urls.last_mut()
-                && matches!(backend_of(url), Some("etcd" | "zookeeper"))
-                && !piece.contains("://")
-                && (index > 0 || (follows_comma && typos::is_next_member(url, piece)?))
-            {
-                url.push(',');
-                url.push_str(piece);
-                continue;
-            }
-
-            urls.push(piece.to_owned());
-        }
-        follows_comma = word.ends_with(',');
-    }
-
-    Ok(urls)
+    redis::nodes::parse(urls.iter().map(String::as_str), &defaults, password)
+        .map_err(|refused| ConfigError::new(refused.kind, origin, refused.problem))
 }
 
 #[cfg(not(feature = "redis"))]
@@ -211,35 +174,4 @@ fn trimmed(value: &OsStr) -> String {
 
 fn error(variable: &str, problem: impl Into<String>) -> ConfigError {
     ConfigError::new(ConfigErrorKind::Environment, variable, problem)
-}
-
-#[cfg(all(test, feature = "redis"))]
-mod tests {
-    use super::urls;
-
-    #[test]
-    fn commas_separate_nodes_and_the_members_of_an_ensemble() {
-        assert_eq!(urls("a:1,redis://b, c\td,,").unwrap(), ["a:1", "redis://b", "c", "d"]);
-        assert_eq!(
-            urls("redis://a,etcd://b:1,c:2,zookeeper://d,e f,redis://g").unwrap(),
-            ["redis://a", "etcd://b:1,c:2", "zookeeper://d,e", "f", "redis://g"]
-        );
-    }
-
-    #[test]
-    fn member_may_follow_a_space_if_its_port_shows_the_store() {
-        for list in ["etcd://u:p@a:1, b:1 , c:1", "etcd://a, b:2379", "zookeeper://a:1,\n[::1]:2181/app"] {
-            assert_eq!(urls(list).unwrap(), [list.replace([' ', '\n'], "")]);
-        }
-        assert_eq!(urls("etcd://a, b:6379, c").unwrap(), ["etcd://a", "b:6379", "c"]);
-        assert_eq!(urls("etcd://a, redis://b").unwrap(), ["etcd://a", "redis://b"]);
-    }
-
-    #[test]
-    fn address_that_may_be_a_member_or_a_redis_is_refused() {
-        for list in ["etcd://a, b", "etcd://a:1, b:2"] {
-            let problem = urls(list).unwrap_err();
-            assert!(problem.contains("etcd://A,B,C") && problem.contains("redis://"), "{problem}");
-        }
-    }
 }

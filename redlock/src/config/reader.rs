@@ -87,11 +87,12 @@ impl Reader {
     #[cfg(feature = "serde")]
     pub fn deserialize<'de, D: serde::Deserializer<'de>>(&self, deserializer: D) -> Result<Config, D::Error> {
         let lock = serde::Deserialize::deserialize(deserializer)?;
-        from_document(&self.document("settings"), Some(lock), Path::new("")).map_err(serde::de::Error::custom)
+        let document = Document { is_loosely_typed: true, ..self.document("settings") };
+        from_document(&document, Some(lock), Path::new("")).map_err(serde::de::Error::custom)
     }
 
     fn document<'a>(&'a self, origin: &'a str) -> Document<'a> {
-        Document { origin, password: self.password.as_ref() }
+        Document { origin, password: self.password.as_ref(), is_loosely_typed: false }
     }
 
     /// As [`Config::from_nodes`].
@@ -99,10 +100,6 @@ impl Reader {
     /// # Errors
     /// As [`Config::from_nodes`].
     pub fn nodes(&self, list: &str, origin: &str) -> Result<Config, ConfigError> {
-        // Splitting such a text into nodes would turn its password into a host name.
-        #[cfg(feature = "redis")]
-        crate::backend::redis::RedisConfig::refuse_foreign_format(list)
-            .map_err(|error| ConfigError::new(ConfigErrorKind::InvalidValue, origin, error.to_string()))?;
         environment::from_nodes(list, origin, self.password.as_ref())
     }
 

@@ -40,9 +40,9 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
             )),
         };
     };
-    let texts = entry.texts()?;
+    let texts = entry.list()?;
     let addresses = addresses(&entry, &texts)?;
-    let seeds = texts.iter().map(|&(text, _)| text);
+    let seeds = texts.iter().map(|(text, _)| text.as_str());
 
     // With a master's name, the addresses are its sentinels.
     if let Some((name_entry, name)) = master_name {
@@ -120,7 +120,7 @@ fn sentinel_login(table: &Table<'_>, has_master: bool, folder: &Path) -> Result<
 }
 
 /// Reads `addrs` as separate servers. There must be at least one.
-fn addresses(entry: &Entry<'_>, texts: &[(&str, Option<usize>)]) -> Result<Vec<RedisConfig>, ConfigError> {
+fn addresses(entry: &Entry<'_>, texts: &[(String, Option<usize>)]) -> Result<Vec<RedisConfig>, ConfigError> {
     if texts.is_empty() {
         return Err(entry.error(
             ConfigErrorKind::InvalidValue,
@@ -130,9 +130,9 @@ fn addresses(entry: &Entry<'_>, texts: &[(&str, Option<usize>)]) -> Result<Vec<R
 
     texts
         .iter()
-        .map(|&(text, line)| {
+        .map(|(text, line)| {
             parse_address(text)
-                .map_err(|problem| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(line))
+                .map_err(|problem| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(*line))
         })
         .collect()
 }

@@ -19,8 +19,8 @@ pub(super) fn addresses<T, E: Display>(
             .map_err(|problem| table.error(ConfigErrorKind::InvalidValue, problem.to_string()));
     };
 
-    let (texts, lines): (Vec<_>, Vec<_>) = entry.texts()?.into_iter().unzip();
-    parse(texts).map_err(|problem| {
+    let (texts, lines): (Vec<_>, Vec<_>) = entry.list()?.into_iter().unzip();
+    parse(texts.iter().map(String::as_str).collect()).map_err(|problem| {
         let error = entry.error(ConfigErrorKind::InvalidValue, problem.to_string());
         match position(&problem).and_then(|position| lines.get(position.saturating_sub(1))) {
             Some(&line) => error.on_line(line),

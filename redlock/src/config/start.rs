@@ -7,7 +7,7 @@ use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::locks::Locks;
 use crate::id::{InvalidTtl, Ttl};
 
-use super::{Config, ConfigError, ConfigErrorKind};
+use super::{Config, ConfigError, ConfigErrorKind, suspicious};
 
 impl Config {
     /// Replaces `maxExpiration`, and lowers `expiration` to it if necessary.
@@ -54,8 +54,15 @@ impl Config {
         if super::environment::expects_tls() {
             self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
         }
-        let builder = LocksBuilder::with_settings(self.settings);
-        let builder = if self.start_without_quorum { builder.start_without_quorum() } else { builder };
+        suspicious::warn(&self.nodes);
+
+        let mut builder = LocksBuilder::with_settings(self.settings);
+        if let Some(size) = self.quorum {
+            builder = builder.quorum(size);
+        }
+        if self.start_without_quorum {
+            builder = builder.start_without_quorum();
+        }
         Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node))
     }
 }

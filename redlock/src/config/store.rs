@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::ConfigError;
-use super::document::Table;
+use super::document::{Table, is_same_name};
 #[cfg(feature = "etcd")]
 use super::etcd;
 #[cfg(feature = "file")]
@@ -14,6 +14,7 @@ use super::memcache;
 use super::redis;
 #[cfg(feature = "zookeeper")]
 use super::zookeeper;
+use crate::Quorum;
 use crate::api::builder::NodeConfig;
 
 /// The sub-tables that `[lock]` may have.
@@ -52,7 +53,7 @@ impl Backend {
     }
 
     pub(super) fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|backend| backend.name() == name)
+        Self::ALL.into_iter().find(|backend| is_same_name(backend.name(), name))
     }
 
     /// The keys of this table, except those that every table has.
@@ -63,7 +64,7 @@ impl Backend {
             &["masterName", "sentinelUsername", "sentinelPassword", "sentinelPasswordFile"];
         const REDIS: &[&str] = &["trustAof", "allowEviction", "cluster"];
         match self {
-            Self::Redlock => [&["nodes", "db"], ACCESS, REDIS, &["nodeSet"]].concat(),
+            Self::Redlock => [&["nodes", "db"], ACCESS, REDIS, &["nodeSet", "quorum"]].concat(),
             Self::Redis => [&["addrs"], SENTINEL, &["db"], ACCESS, &["maxRetries"], REDIS].concat(),
             Self::Memcache | Self::Etcd => [&["addrs"], ACCESS].concat(),
             Self::ZooKeeper => [&["addrs"], ACCESS, &["sessionTimeout", "touchDelay"]].concat(),
@@ -84,6 +85,19 @@ pub(super) fn read(
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
     super::access::apply_connect_timeout(table, &mut nodes)?;
     Ok(nodes)
+}
+
+/// Reads `quorum`, which must suit the nodes.
+pub(super) fn read_quorum(table: &Table<'_>, nodes: &[NodeConfig]) -> Result<Option<usize>, ConfigError> {
+    let Some(entry) = table.get("quorum") else { return Ok(None) };
+    let size = usize::try_from(entry.integer()?).map_err(|_| entry.invalid("expected a number of nodes"))?;
+
+    // A build without Redis has not read the list, and later reports the missing feature.
+    if !matches!(nodes, [NodeConfig::NotBuilt(_)]) {
+        Quorum::new(nodes.len(), size).map_err(|problem| entry.invalid(problem.to_string()))?;
+    }
+
+    Ok(Some(size))
 }
 
 #[allow(unused_variables, reason = "a build without backends reads nothing")]

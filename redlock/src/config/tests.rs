@@ -14,6 +14,7 @@ mod lists;
 mod memcache;
 mod pasted;
 mod refused;
+mod spellings;
 mod typed;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;

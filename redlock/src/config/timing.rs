@@ -74,7 +74,9 @@ fn read_ttls(table: &Table<'_>, backend: Backend) -> Result<Settings, ConfigErro
             let ttl = settings.ttl.get();
             let max = settings.max_ttl.get();
             let advice = format!("set expiration to at most {max:?}");
-            return Err(entry.invalid(format!("it is shorter than expiration, which is {ttl:?}; {advice}")));
+            return Err(
+                entry.invalid_duration(format!("it is shorter than expiration, which is {ttl:?}; {advice}"))
+            );
         }
     }
 
@@ -151,13 +153,13 @@ fn retry_limit(entry: &Entry<'_>) -> Result<Option<u32>, ConfigError> {
 }
 
 fn ttl(entry: &Entry<'_>) -> Result<Ttl, ConfigError> {
-    Ttl::new(entry.duration()?).map_err(|problem| entry.invalid(problem.to_string()))
+    Ttl::new(entry.duration()?).map_err(|problem| entry.invalid_duration(problem))
 }
 
 fn at_least_1ms(entry: &Entry<'_>, hint: &str) -> Result<Duration, ConfigError> {
     let duration = entry.duration()?;
     if duration < Duration::from_millis(1) {
-        return Err(entry.invalid(format!("it must be at least 1ms{hint}")));
+        return Err(entry.invalid_duration(format!("it must be at least 1ms{hint}")));
     }
 
     Ok(duration)

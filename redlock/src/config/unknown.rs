@@ -1,6 +1,6 @@
 //! Errors for unknown keys and tables, with suggestions.
 
-use super::document::{Entry, Table};
+use super::document::{Entry, Table, is_same_name, normalized};
 use super::store::Backend;
 use super::timing;
 use super::{ConfigError, ConfigErrorKind};
@@ -8,10 +8,13 @@ use super::{ConfigError, ConfigErrorKind};
 /// Fails if the table of `backend` has an unknown key.
 pub(super) fn refuse_keys(table: &Table<'_>, backend: Backend) -> Result<(), ConfigError> {
     let known: Vec<_> = backend.own_keys().into_iter().chain(timing::KEYS).collect();
-    match table.entries().find(|entry| !known.contains(&entry.key)) {
-        Some(entry) => Err(key(&entry, &known)),
-        None => Ok(()),
+    for entry in table.entries() {
+        if !known.iter().any(|name| is_same_name(entry.key, name)) {
+            return Err(key(&entry, &known));
+        }
     }
+
+    Ok(())
 }
 
 pub(super) fn key(entry: &Entry<'_>, known: &[&str]) -> ConfigError {
@@ -37,8 +40,7 @@ pub(super) fn tables() -> String {
     Backend::ALL.map(|backend| format!("[lock.{}]", backend.name())).join(", ")
 }
 
-/// The most similar known name, if the difference looks like a typing error: case, separators, or
-/// up to two letters.
+/// The most similar known name, if the difference looks like a typing error of up to two letters.
 fn closest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     const MAX_EDIT_DISTANCE: usize = 2;
 
@@ -52,9 +54,4 @@ fn closest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     }
 
     Some(closest)
-}
-
-/// The name in lower case, and without separators.
-fn normalized(name: &str) -> String {
-    name.replace(['_', '-'], "").to_lowercase()
 }

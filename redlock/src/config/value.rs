@@ -2,6 +2,8 @@
 
 use toml::de::DeValue;
 
+use crate::backend::common::typos;
+
 /// Has no `Debug`, because it may contain a password.
 pub(super) enum Value {
     Text(String),
@@ -67,6 +69,15 @@ impl Value {
             Self::Null => "null",
             Self::Other(name) => name,
         }
+    }
+}
+
+/// Reads a Boolean as it is written in an environment variable.
+pub(super) fn parse_boolean(text: &str) -> Option<bool> {
+    match typos::trim(text).to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Some(true),
+        "false" | "no" | "off" | "0" => Some(false),
+        _ => None,
     }
 }
 

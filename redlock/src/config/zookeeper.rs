@@ -47,7 +47,7 @@ fn validate_after(entry: &Entry<'_>, config: &ZooKeeperConfig) -> Result<(), Con
         ZooKeeperConfigError::TlsWithoutCa => ConfigErrorKind::Incomplete,
         _ => ConfigErrorKind::InvalidValue,
     };
-    Err(entry.error(kind, problem.to_string()))
+    Err(entry.error(kind, entry.with_unit_advice(problem)))
 }
 
 /// The address that an error is about, counted from 1.

@@ -23,15 +23,7 @@ impl LocksBuilder {
 }
 
 fn problems(config: &NodeConfig) -> Vec<String> {
-    let directory = match config {
-        #[cfg(feature = "file")]
-        NodeConfig::File(config) => config.directory.to_str(),
-        _ => None,
-    };
-    [("prefix", config.key_prefix()), ("directory", directory)]
-        .into_iter()
-        .filter_map(|(setting, text)| problem(setting, text?))
-        .collect()
+    config.location().into_iter().filter_map(|(setting, text)| problem(setting, text)).collect()
 }
 
 fn problem(setting: &str, text: &str) -> Option<String> {

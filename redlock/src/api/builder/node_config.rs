@@ -208,6 +208,20 @@ impl NodeConfig {
         }
     }
 
+    /// The settings that decide where this node stores a lock, each with its name.
+    pub(crate) fn location(&self) -> Vec<(&'static str, &str)> {
+        let directory = match self {
+            #[cfg(feature = "file")]
+            Self::File(config) => config.directory.to_str(),
+            _ => None,
+        };
+
+        [("prefix", self.key_prefix()), ("directory", directory)]
+            .into_iter()
+            .filter_map(|(setting, text)| Some((setting, text?)))
+            .collect()
+    }
+
     /// Sets the prefix of the keys, for kinds of nodes that have one.
     #[allow(unused_variables, reason = "a build without backends has no keys")]
     pub(crate) fn prefix(self, prefix: &str) -> Self {

@@ -7,6 +7,7 @@ use super::{BuildError, LocksBuilder, NodeConfig, Source, refuse_duplicates};
 use crate::api::node_set::{NodeChange, NodeSetChange, NodeSetError};
 use crate::engine::fleet::start;
 use crate::engine::node_set::Change;
+use crate::node::Node;
 use crate::protocol::Quorum;
 use crate::protocol::safety::membership::change::{Plan, Role};
 use crate::protocol::safety::restart::RestartGuard;
@@ -37,7 +38,12 @@ impl LocksBuilder {
             return Err(NodeSetError::NotMajority);
         }
 
+        // Other clients may use a larger quorum than this builder. The change would lock them out.
         start::probe_all(&nodes).await;
+        if stores_larger_quorum(&nodes) {
+            return Err(NodeSetError::NotMajority);
+        }
+
         let settings = self.agreed_settings(settings, &nodes)?;
 
         let (text, adds) = match &change {
@@ -112,6 +118,14 @@ impl LocksBuilder {
 
         config.with_likely_scheme(self.likely_scheme())
     }
+}
+
+/// Whether most of the admitted nodes store a quorum above a majority. A stray node of another
+/// fleet does not decide this, so that it can still be removed.
+fn stores_larger_quorum(nodes: &[Arc<dyn Node>]) -> bool {
+    let admitted: Vec<_> = nodes.iter().filter_map(|node| node.standing().admitted()).collect();
+    let larger = admitted.iter().filter(|stored| stored.quorum > stored.nodes / 2 + 1).count();
+    larger > admitted.len() / 2
 }
 
 /// The number of the node set after the change. Returns `None` if such a change is impossible.

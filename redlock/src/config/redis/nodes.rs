@@ -19,7 +19,7 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
                        tolerate two failures)";
         return Err(table.error(ConfigErrorKind::Incomplete, problem).at_key("nodes"));
     };
-    let texts = entry.texts()?;
+    let texts = entry.list()?;
 
     // A URL with a user of its own gets the table's password only if that comes from a file.
     let password = match &common.access.login.password {
@@ -27,7 +27,7 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
         _ => table.reader_password(),
     };
 
-    parse(texts.iter().map(|&(text, _)| text), common, password).map_err(|refused| {
+    parse(texts.iter().map(|(text, _)| text.as_str()), common, password).map_err(|refused| {
         let error = entry.error(refused.kind, refused.problem);
         match texts.get(refused.index) {
             Some(&(_, line)) => error.on_line(line),

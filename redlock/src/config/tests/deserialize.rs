@@ -58,9 +58,9 @@ fn errors_are_those_of_the_file() {
     for (key, value) in [
         ("expiration", "\"3 parsecs\""),
         ("expiration", "10"),
-        ("max_expiration", "\"1m\""),
+        ("max_expirations", "\"1m\""),
         ("driftFactor", "0.9"),
-        ("fencing", "\"no\""),
+        ("fencing", "\"never\""),
         ("addrs", "[1]"),
         ("caFile", "\"missing.pem\""),
     ] {
@@ -80,11 +80,44 @@ fn a_repeated_key_is_refused() {
 }
 
 #[test]
+fn strings_from_variables_stand_for_other_types() {
+    for (file, variables) in [
+        (
+            "[lock.redlock]\nnodes = ['a:1', 'b:1']\ntrustAof = true\nfencing = false\nwaitQueue = false\n\
+             quorum = 2\ndriftFactor = 0.02\npassword = '007'",
+            "redlock: {nodes: 'a:1,b:1', trust_aof: 'True', fencing: 'no', wait_queue: 0, quorum: ' 2', \
+             drift_factor: '0.02', password: '007'}",
+        ),
+        ("[lock.redis]\naddrs = ['a:1', 'b:1']", "redis: {addrs: '[a:1 b:1]'}"),
+        ("[lock.etcd]\naddrs = ['a:1', 'b:1']", "etcd: {addrs: 'a:1, b:1'}"),
+    ] {
+        assert_eq!(yaml(&format!("lock: {{{variables}}}")).unwrap(), load(file).unwrap(), "{variables}");
+    }
+}
+
+#[test]
+fn ambiguous_values_from_variables_name_the_cause() {
+    for (keys, cause) in [
+        ("password: 7", "put it in quotes"),
+        ("fencing: 2", "expected true or false"),
+        ("db: one", "expected an integer"),
+        ("waitQueue: true, wait_queue: 'false'", "spell the file's key like the variable"),
+    ] {
+        let error = yaml(&format!("lock: {{redis: {{{keys}}}}}")).unwrap_err();
+
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn no_error_shows_a_password() {
     for text in [
         "lock: redis://:7654321@a",
         "lock: {redlock: 'redis://:7654321@a'}",
-        "lock: {redlock: {nodes: 'redis://:7654321@a'}}",
+        "lock: {redlock: {nodes: 'redis://u:1 7654321@a'}}",
+        "lock: {redlock: {nodes: 'redis-cli -h a -a 7654321'}}",
+        "lock: {redis: {addrs: 'a:6380,password=7654321'}}",
+        "lock: {redis: {PASSWORD 7654321}}",
         "lock: {redlock: {'redis://:7654321@a'}}",
         "lock: {redis: {password: 7654321}}",
         "lock: {redis: {password: 7654321.5}}",

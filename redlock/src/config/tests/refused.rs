@@ -116,7 +116,7 @@ fn trust_aof_needs_the_restart_guard() {
 #[test]
 fn unknown_key_gets_a_suggestion() {
     for (table, key, hint) in [
-        ("lock.redis", "acquire_interval", "did you mean acquireInterval?"),
+        ("lock.redis", "acquire_intervall", "did you mean acquireInterval?"),
         ("lock.redis", "expirationn", "did you mean expiration?"),
         ("lock.redis", "addr", "did you mean addrs?"),
         ("lock.redis", "pasword", "did you mean password?"),

@@ -109,7 +109,8 @@ fn some_command_runs_every_test() {
         add_compiled(file, file.parent().unwrap(), &mut compiled);
     }
 
-    let commands = read(&root.join(".ci/run")) + &read(&root.join(".github/workflows/ci.yml"));
+    let commands =
+        [".ci/run", ".ci/outside", ".github/workflows/ci.yml"].map(|file| read(&root.join(file))).concat();
     let (mut seen, mut never_run) = (0, Vec::new());
     for file in sources(&root) {
         let text = read(&file);

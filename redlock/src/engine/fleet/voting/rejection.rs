@@ -150,6 +150,13 @@ impl fmt::Display for ConfigMismatch {
                  run `redlock init --max-ttl={ours:?}` (in Rust: `.init()`, once)",
                 DEFAULT_MAX_TTL.get()
             ),
+            Self::Size { theirs, their_quorum, ours, our_quorum } if theirs == ours => write!(
+                f,
+                "its clients use a quorum of {their_quorum} of the {theirs} nodes, but this one uses {our_quorum}. \
+                 All clients of a node must agree on it: set quorum = {their_quorum} in this client's configuration \
+                 file (in Rust: `.quorum({their_quorum})`). To change the quorum of all clients instead, stop them \
+                 and run `redlock init` with the new value"
+            ),
             Self::Size { theirs, their_quorum, ours, our_quorum } => write!(
                 f,
                 "it belongs to a set of {theirs} {} with a quorum of {their_quorum}, and this client has {ours} \

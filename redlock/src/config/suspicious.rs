@@ -1,0 +1,89 @@
+//! Warns of settings that are valid, but were probably damaged by a template or an environment
+//! file.
+//!
+//! They are neither rejected nor corrected, because running clients may hold locks with them. The
+//! warnings are not preflight findings either, because `strict` must accept them.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU16;
+
+use crate::api::builder::NodeConfig;
+use crate::telemetry::events;
+
+const PORT_ADVICE: &str = "repeat the host for each port, as in HOST:7001,HOST:7002";
+const LOCATION_ADVICE: &str = "it is used as it is, so clients with the intended value use other locks. Stop \
+                               the clients that have this one, and correct it";
+
+/// Logs each problem once, even if several nodes have it.
+pub(super) fn warn(nodes: &[NodeConfig]) {
+    let mut warnings = BTreeSet::new();
+    for node in nodes {
+        for port in ports_as_hosts(&node.address()) {
+            warnings.insert((format!("{port} is used as a host name, but looks like a port"), PORT_ADVICE));
+        }
+        for (setting, text) in node.location() {
+            if let Some(damage) = damage(text) {
+                warnings.insert((format!("the {setting} {text:?} {damage}"), LOCATION_ADVICE));
+            }
+        }
+    }
+
+    for (finding, advice) in warnings {
+        events::preflight_warning("", &finding, advice);
+    }
+}
+
+/// The hosts in a node's address that are port numbers, as after `HOST:7001,7002`.
+fn ports_as_hosts(address: &str) -> Vec<NonZeroU16> {
+    let mut ports = Vec::new();
+    for endpoint in address.split([',', '@', '/']) {
+        let Some((before_port, _)) = endpoint.rsplit_once(':') else { continue };
+
+        // The address of a Cluster begins with a label.
+        let host = before_port.strip_prefix("cluster:").unwrap_or(before_port);
+        ports.extend(host.parse::<NonZeroU16>().ok());
+    }
+
+    ports
+}
+
+/// Describes what is probably wrong with a text. The command has the same rules for lock names, in
+/// its `names.rs`.
+fn damage(text: &str) -> Option<&'static str> {
+    if text.contains(['\r', '\n']) {
+        return Some("contains a carriage return or a line break");
+    }
+    if text != text.trim() {
+        return Some("begins or ends with white space");
+    }
+    if ['"', '\''].into_iter().any(|quote| text.starts_with(quote) && text.ends_with(quote)) {
+        return Some("includes its quotation marks");
+    }
+    if text.split('$').skip(1).any(begins_with_variable) {
+        return Some("contains a variable that was not expanded");
+    }
+
+    None
+}
+
+/// Whether the text after a dollar sign begins with `{`, `(`, or a name in capitals.
+fn begins_with_variable(text: &str) -> bool {
+    text.starts_with(['{', '(']) || matches!(text.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z' | b'_', ..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ordinary_settings_are_not_suspicious() {
+        for text in ["", "due:lock", "{orders}", "o'brien", "Outer$Inner", "5$", "/run/lock/my app"] {
+            assert_eq!(damage(text), None, "{text}");
+        }
+        for address in
+            ["0:6379", "10.0.0.1:7001/2", "[::1]:7001", "[2001:db8::1]:1", "file:///7001", "memory"]
+        {
+            assert_eq!(ports_as_hosts(address), [], "{address}");
+        }
+    }
+}
