@@ -18,6 +18,7 @@ use crate::hints;
 use crate::log;
 use crate::parse::{self, Lenient};
 use crate::supervise::Margins;
+use crate::telemetry::warnings;
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -144,12 +145,12 @@ impl Source {
             config = config.with_trust_aof(trust_aof, origin).map_err(BuildError::from)?;
         }
 
-        let builder = match self.stated_max_ttl()? {
-            Some(max) => config.with_max_ttl(max).map_err(BuildError::from)?.into_builder()?,
-            None if self.is_file() => config.into_builder()?,
-            None => config.into_builder()?.max_ttl_from_nodes(),
-        };
-        Ok(Some(builder))
+        if let Some(max) = self.stated_max_ttl()? {
+            config = config.with_max_ttl(max).map_err(BuildError::from)?;
+        }
+
+        let builder = warnings::show_findings_of(|| config.into_builder())?;
+        Ok(Some(if self.reads_max_ttl() { builder.max_ttl_from_nodes() } else { builder }))
     }
 
     /// The value of `--max-ttl` or of its variable.

@@ -22,6 +22,8 @@ use tokio::time::{sleep, timeout};
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::health::{self, State};
+use crate::names;
+use crate::permanent_key;
 use crate::shutdown;
 use crate::source::LockSource;
 use crate::supervise::{
@@ -155,7 +157,7 @@ impl Args {
     /// Refuses wrong options at the start. Some would otherwise fail only when this candidate
     /// leads.
     fn validate(&self) -> Result<(), CliError> {
-        self.election_name()?;
+        names::warn_if_damaged(&self.election_name()?);
         self.check.validate()?;
 
         let max_bytes = Term::MAX_VALUE_BYTES;
@@ -202,6 +204,7 @@ impl Args {
             biased;
             result = self.campaign(&election, &reporter, margins, settings, front) => result,
             never = explain::report_outages(&locks, &election) => match never {},
+            never = Box::pin(permanent_key::report(&locks, name)) => match never {},
         };
 
         reporter.set_unless_stalled(State::Ended);

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::duration::millis;
 use crate::exit::{self, CliError};
+use crate::names;
 use crate::output;
 use crate::source::LockSource;
 
@@ -56,6 +57,8 @@ pub(crate) fn run(args: Args) -> ExitCode {
 impl Args {
     async fn observe(&self) -> Result<ExitCode, CliError> {
         let name = LockName::new(self.name.as_bytes()).map_err(usage)?;
+        names::warn_if_damaged(&name);
+
         let inspector = self.source.builder()?.inspector().await?;
 
         if self.once {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use redlock::{AcquireError, LockName};
 
 use crate::exit::{self, CliError};
+use crate::names;
 use crate::self_deadlock::warn_of_self_deadlock;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::{duration, output};
@@ -44,6 +45,8 @@ pub(crate) fn run(args: Args) -> ExitCode {
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let name = LockName::new(self.name.as_bytes()).map_err(|error| CliError::Usage(error.to_string()))?;
+        names::warn_if_damaged(&name);
+
         let locks = self.source.builder()?.build().await?;
         let lock = locks.lock(&name).description("redlock reset");
         let lock = if self.wait.is_zero() { lock.retries(0) } else { lock.wait_at_most(self.wait) };

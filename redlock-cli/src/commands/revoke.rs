@@ -13,7 +13,7 @@ use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
 use crate::source::LockSource;
-use crate::{output, permits};
+use crate::{names, output, permits};
 
 /// Tell the holder of a lock to stop, and wait until the lock has ended
 ///
@@ -108,6 +108,8 @@ impl Args {
     /// The name of the lock, or with `--slot` that of the permit.
     fn lock_name(&self) -> Result<LockName, redlock::InvalidName> {
         let name = LockName::new(self.name.as_bytes())?;
+        names::warn_if_damaged(&name);
+
         match self.slot {
             Some(slot) => name.with_slot(slot),
             None => Ok(name),

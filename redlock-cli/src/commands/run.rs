@@ -17,6 +17,7 @@ use redlock::{
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::log;
+use crate::names;
 use crate::parse::Lenient;
 use crate::shutdown;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
@@ -184,7 +185,10 @@ struct Attempt {
 pub(crate) fn run(args: &Args) -> ExitCode {
     args.telemetry.start_log(args.verbose);
     match args.lock_name() {
-        Ok(_) => supervise::front(&args.signals, Workload::Job, || ()),
+        Ok(name) => {
+            names::warn_if_damaged(&name);
+            supervise::front(&args.signals, Workload::Job, || ())
+        }
         Err(error) => error.report(),
     }
 }

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use redlock::{FleetView, LockName, LockView, Occupancy};
 
 use crate::exit::{self, CliError};
+use crate::names;
 use crate::output;
 use crate::periods;
 use crate::permits;
@@ -82,6 +83,7 @@ impl Args {
         let names = self.names.iter().map(|name| LockName::new(name.as_bytes()));
         let names: Vec<_> =
             names.collect::<Result<_, _>>().map_err(|error| CliError::Usage(error.to_string()))?;
+        names.iter().for_each(names::warn_if_damaged);
 
         // Each name may be a semaphore. All its possible permits are inspected, and those in use
         // are shown.

@@ -1,5 +1,6 @@
 //! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no
-//! member, a stray address, and an unprotected failover. The end of the last one is shown too.
+//! member, a stray address, and an unprotected failover. The end of the last one is shown too,
+//! and so are suspicious values in the configuration.
 //!
 //! Locks work in these cases, so the user would not notice them. Other events stay silent, because
 //! cron mails all output.
@@ -69,6 +70,29 @@ pub(crate) fn show() {
     }
 }
 
+/// Runs `step`, and immediately shows the findings that the library logs on this thread meanwhile.
+/// They may explain why the client then fails to start.
+pub(crate) fn show_findings_of<T>(step: impl FnOnce() -> T) -> T {
+    if log::is_on() {
+        return step();
+    }
+
+    tracing::subscriber::with_default(tracing_subscriber::registry().with(FindingLayer), step)
+}
+
+struct FindingLayer;
+
+impl<S: Subscriber> Layer<S> for FindingLayer {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+
+        if !fields.finding.is_empty() {
+            log::warn(format_args!("warning: {}; {}", fields.finding, fields.advice));
+        }
+    }
+}
+
 fn state() -> MutexGuard<'static, State> {
     STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -101,6 +125,7 @@ struct Fields {
     name: &'static str,
     message: String,
     node: String,
+    finding: String,
     reason: String,
     advice: String,
 }
@@ -108,7 +133,7 @@ struct Fields {
 impl Fields {
     /// The text for the user, if this event is shown.
     fn warning(&self) -> Option<String> {
-        let Self { name, message, node, reason, advice } = self;
+        let Self { name, message, node, reason, advice, .. } = self;
         match *name {
             SETTINGS_CONFLICT | STALE_NAME | STRAY_ADDRESS => Some(format!("warning: {reason}; {advice}")),
             UNPROTECTED_FAILOVER => Some(format!("warning: {node}: {message}: {reason}; {advice}")),
@@ -124,6 +149,7 @@ impl Visit for Fields {
         let text = match field.name() {
             "message" => &mut self.message,
             "node" => &mut self.node,
+            "finding" => &mut self.finding,
             "reason" => &mut self.reason,
             "advice" => &mut self.advice,
             _ => return,

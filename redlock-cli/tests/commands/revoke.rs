@@ -47,3 +47,22 @@ fn failed_revocation_is_reported() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     finish(at(&[ensemble.url()], &["revoke", "a"])).exits(78).reports("cannot revoke locks");
 }
+
+#[test]
+fn foreign_key_without_a_ttl_is_kept_and_the_advice_works() {
+    let fleet = fleet(1);
+    let server = fleet.server(0);
+    server.command(&["SET", "redlock:invoices", "old-owner"]).unwrap();
+    let mut waiters = ["run", "elect"].map(|verb| Process::start(on(&fleet, &[verb, "invoices", "true"])));
+
+    finish(on(&fleet, &["revoke", "invoices"])).exits(1).reports("without expiry").reports("DEL PREFIX:NAME");
+    for waiter in &mut waiters {
+        waiter.wait_for_stderr("its key has no TTL");
+    }
+    assert!(server.keys().unwrap().iter().any(|key| key == "redlock:invoices"));
+
+    server.command(&["DEL", "redlock:invoices"]).unwrap();
+    for waiter in waiters {
+        waiter.finish().exits(0);
+    }
+}

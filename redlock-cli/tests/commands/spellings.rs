@@ -1,12 +1,12 @@
 //! Variables, options and TLS files as people provide them.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Sandbox, client, configured, finish, fleet, listed, redlock};
+use crate::support::{Process, Sandbox, client, configured, finish, fleet, listed, redlock};
 
 /// A job with the nodes in the variable, and one with the nodes in the option.
 fn jobs(list: &str) -> [Command; 2] {
@@ -143,4 +143,82 @@ fn long_ttl_warns_before_the_quarantine() {
     finish(listed(&fleet, &["init", "--yes", "--max-ttl=30s"])).exits(0);
     finish(listed(&fleet, &["run", "--ttl", "10m", "a", "true"])).exits(78).reports("--max-time");
     finish(listed(&fleet, &["run", "--max-time", "10m", "a", "true"])).exits(0);
+}
+
+#[test]
+fn wrapped_lists_name_the_same_nodes() {
+    let sandbox = Sandbox::new();
+    let url = sandbox.nodes();
+    let mut holder = Process::start(sandbox.run(&["a", "sh", "-c", "echo held; cat"]).stdin(Stdio::piped()));
+    assert_eq!(holder.line(), "held");
+
+    for list in [format!("\"{url}\""), format!("[{url}]"), format!("[{url:?}]")] {
+        finish(redlock(["status", "a"]).env("REDLOCK_NODES", &list)).exits(0).prints("a: held by");
+        finish(redlock(["status", "a", "--nodes", &list])).exits(0).prints("a: held by");
+    }
+
+    holder.close_stdin();
+    holder.finish().exits(0);
+}
+
+/// Texts that a template or an environment file has damaged, each with a part of its warning.
+const DAMAGED: [(&str, &str); 6] = [
+    ("app\r", "carriage return"),
+    ("app ", "white space"),
+    ("\"app\"", "quotation marks"),
+    ("${APP}", "not expanded"),
+    ("job-$(APP)", "not expanded"),
+    ("$APP:job", "not expanded"),
+];
+
+#[test]
+fn damaged_name_or_prefix_gets_one_warning() {
+    let sandbox = Sandbox::new();
+    let with_prefix = |prefix: &str, arguments: &[&str]| {
+        finish(configured(&[sandbox.nodes()], &format!("prefix = {prefix:?}"), arguments)).exits(0)
+    };
+
+    for (text, cause) in DAMAGED {
+        for ran in [with_prefix("app", &["run", text, "true"]), with_prefix(text, &["run", "a", "true"])] {
+            assert_eq!(ran.stderr.matches(cause).count(), 1, "{ran}");
+        }
+    }
+
+    let logged = with_prefix("${APP}", &["run", "--log", "json", "${JOB}", "true"]);
+    assert_eq!(logged.stderr.matches("not expanded").count(), 2, "{logged}");
+    assert!(logged.stderr.lines().all(|line| line.starts_with('{')), "{logged}");
+    assert_eq!(with_prefix("o'brien", &["run", "Outer$Inner{1}", "true"]).stderr, "");
+}
+
+#[test]
+fn every_subcommand_warns_of_a_damaged_name() {
+    let sandbox = Sandbox::new();
+
+    for (subcommand, rest) in
+        [("elect", &["true"][..]), ("status", &[]), ("observe", &["--once"]), ("reset", &[]), ("revoke", &[])]
+    {
+        let ran = finish(sandbox.redlock(subcommand, &[&["${JOB}"], rest].concat()));
+
+        assert_eq!(ran.stderr.matches("the name \"${JOB}\" contains a variable").count(), 1, "{ran}");
+    }
+}
+
+#[test]
+fn port_in_place_of_a_host_gets_a_warning() {
+    let sandbox = Sandbox::new();
+    let addrs = "addrs = ['127.0.0.1:7001', '7002']";
+    let cluster = sandbox.write("cluster.toml", &format!("[lock.redis]\n{addrs}"));
+    let sentinels = sandbox.write("sentinels.toml", &format!("[lock.redis]\n{addrs}\nmasterName = 'm'"));
+
+    for source in [
+        ["--nodes", "127.0.0.1:7001,7002"],
+        ["--nodes", "zookeeper://127.0.0.1:7001,7002/app"],
+        ["--config", cluster.to_str().unwrap()],
+        ["--config", sentinels.to_str().unwrap()],
+    ] {
+        // The invalid TTL ends the command before it connects to such a host.
+        let ran = finish(redlock(["run", "--ttl", "1ms"]).args(source).args(["a", "true"]));
+
+        ran.reports("7002 is used as a host name").reports("repeat the host").reports("out of range");
+    }
 }

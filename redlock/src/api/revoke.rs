@@ -23,9 +23,12 @@ pub enum RevokeError {
         /// The address of the node.
         node: Arc<str>,
     },
-    /// The holder uses another library, and would not notice the revocation.
+    /// The holder uses another library, and would not notice the revocation. Its key was left
+    /// unchanged. If that key has no TTL, the lock stays taken until somebody deletes it.
     #[error(
-        "{name} is held by a client of another library, which cannot be told to stop; its lock ends when it stops renewing it"
+        "{name} is held by a client of another library, which cannot be told to stop; stop that client \
+         yourself. If its key has no TTL, then delete the key on every node (on Redis: DEL PREFIX:NAME, or DEL \
+         NAME with an empty prefix)"
     )]
     Foreign {
         /// The lock.

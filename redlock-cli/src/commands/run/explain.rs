@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::Args;
 use crate::log;
+use crate::permanent_key;
 use crate::self_deadlock::warn_of_self_deadlock;
 
 impl Args {
@@ -27,12 +28,14 @@ impl Args {
         }
 
         let mut acquired = Box::pin(self.acquire(locks, name, limit));
+        let mut key_check = Box::pin(permanent_key::report(locks, name));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
         let mut wants_reason = true;
         loop {
             tokio::select! {
                 biased;
                 acquired = &mut acquired => return acquired,
+                never = &mut key_check, if self.waits_forever() && self.slots.is_none() => match never {},
                 reason = self.next_reason(locks, name, pause), if wants_reason => {
                     log::info(format_args!("waits: {reason}"));
                     wants_reason = self.verbose;
