@@ -442,8 +442,9 @@ impl LocksBuilder {
     /// The server must also show that it has replayed its whole AOF. For that, its default user
     /// needs the permissions `~* +@all`, even if that user is `off`. The server must also not have
     /// been without clients for [`max_ttl`](LocksBuilder::max_ttl) or longer. Otherwise the restart
-    /// causes a quarantine. A restart always causes one on Redis 6.0, and with
-    /// `aof-load-corrupt-tail-max-size`. Delete the server's data after any repair or restore.
+    /// causes a quarantine. A restart always causes one on Redis 6.0, with
+    /// `aof-load-corrupt-tail-max-size`, and with `io-threads` above 1 on versions after Redis 8.0
+    /// or Valkey 9.0. Delete the server's data after any repair or restore.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self
