@@ -16,9 +16,9 @@
 //!   increasing in both cases.
 //! * All users of a directory must have the same clock. Known network file systems are rejected, as
 //!   is a process whose time namespace differs from that of the directory's current users, unless
-//!   neither has an offset. Containers of one machine share its clock, whatever boot id they show.
-//!   But while no process uses the directory, a different boot id looks like a reboot. That frees
-//!   the locks that were left to expire, and moves the fencing tokens about a minute ahead.
+//!   both have the same offsets. Containers of one machine share its clock, whatever boot id they
+//!   show. But while no process uses the directory, a different boot id looks like a reboot. That
+//!   frees the locks that were left to expire, and moves the fencing tokens about a minute ahead.
 //! * Removing, replacing or moving the directory frees its locks. A holder notices at its next
 //!   renewal. Fencing tokens then restart from the clock, so they are higher than the earlier ones
 //!   unless the clock was set back, or changing boot ids had moved them ahead of it. With the

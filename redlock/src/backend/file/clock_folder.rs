@@ -2,9 +2,11 @@
 //!
 //! Each combination of boot and time namespace has its own folder, because times from different
 //! clocks cannot be compared. While any process uses a folder, processes with a different clock are
-//! refused. Time namespaces without an offset share the folder of the initial namespace. Clients up
-//! to 0.2.9 gave each of them its own folder, which we share while it is in use, and rename
-//! afterwards.
+//! refused.
+//!
+//! Time namespaces with the same offsets have the same clock, so a folder records its offsets, and
+//! they share it. Clients up to 0.2.9 only know the folder with their own namespace's name. So an
+//! unused folder is renamed for the namespace that opens it, and they still find it there.
 //!
 //! On macOS the folder has the same name after every boot, and contains a *stamp* file with the
 //! boot id. A folder stamped by another boot is replaced, unless a process is using it. Clients up
@@ -19,7 +21,7 @@ use rustix::io::Errno;
 use super::failure::{Result, cannot};
 use super::file_system::FileSystem;
 use super::folder::Folder;
-use super::machine::{FOLDER, Machine};
+use super::machine::{FOLDER, Machine, implied_offsets};
 use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
 
@@ -27,7 +29,8 @@ use crate::node::NodeErrorKind;
 pub(super) struct Folders {
     /// The folder for this process's clock. It may not exist yet.
     pub(super) own: PathBuf,
-    /// The name that `own` should get, if it has a former name and no process uses it.
+    /// The name that `own` should get, if it is named after another namespace and no process uses
+    /// it.
     new_name: Option<PathBuf>,
     /// Folders of other clocks that no process uses.
     abandoned: Vec<PathBuf>,
@@ -48,6 +51,9 @@ pub(super) enum Stamp {
 /// The name of the stamp's file.
 const STAMP: &str = "boot";
 
+/// The name of the file with the offsets of the folder's clock.
+const OFFSETS: &str = "offsets";
+
 impl Folders {
     /// Removes the folders of other clocks, and then opens our own folder, creating and stamping it
     /// as needed.
@@ -64,11 +70,22 @@ impl Folders {
             root.remove(&old)?;
         }
 
-        if let Some(name) = &self.new_name {
-            renameat(root, &self.own, root, name).map_err(cannot("rename", &root.path.join(&self.own)))?;
+        let name = self.new_name.as_ref().unwrap_or(&self.own);
+        let (mut own, _) = root.make_folder(&self.own)?;
+
+        // Record the offsets before the folder can lose a name that implies them.
+        if let Some(offsets) = machine.offsets()
+            && implied_offsets(name).is_none()
+            && !own.has(OFFSETS)?
+        {
+            own.replace(OFFSETS, offsets.as_bytes(), false)?;
         }
 
-        let (own, _) = root.make_folder(self.new_name.as_ref().unwrap_or(&self.own))?;
+        if *name != self.own {
+            renameat(root, &self.own, root, name).map_err(cannot("rename", &own.path))?;
+            own.path = root.path.join(name);
+        }
+
         if self.stamp != Stamp::Current
             && let Some(boot) = machine.stamp()
         {
@@ -98,15 +115,15 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
     }
 
     let name = PathBuf::from(machine.folder());
-    let former = machine.former_folder().map(PathBuf::from);
-    let (own, new_name) = match (used.as_slice(), former) {
-        // The former folder may still have locks that were left to expire.
-        ([], Some(former)) if unused.contains(&former) && !unused.contains(&name) => (former, Some(name)),
-        ([], _) => (name, None),
-        ([only], _) if has_our_clock(only, machine, file_system) => (only.clone(), None),
-        ([other, ..], _) => return Err(foreign(&root.path, other)),
+    let found = match used.as_slice() {
+        [] => find_unused(root, &unused, machine)?,
+        [only] if has_our_clock(root, only, machine, file_system.has_own_locks())? => Some(only.clone()),
+        [other, ..] => return Err(foreign(&root.path, other)),
     };
-    unused.retain(|path| *path != own);
+    unused.retain(|path| Some(path) != found.as_ref());
+
+    let own = found.unwrap_or_else(|| name.clone());
+    let new_name = (used.is_empty() && own != name).then_some(name);
 
     let stamp = match machine.stamp() {
         None => Stamp::Current,
@@ -115,17 +132,40 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
     Ok(Folders { own, new_name, abandoned: unused, stamp })
 }
 
-/// Whether the processes that use this folder have the same clock as this one.
-fn has_our_clock(folder: &Path, machine: &Machine, file_system: FileSystem) -> bool {
-    let has_former_name = machine.former_folder().is_some_and(|former| folder == Path::new(&former));
-    if has_former_name || folder == Path::new(&machine.folder()) {
-        return true;
+/// Finds an unused folder of our clock, which may have locks that were left to expire.
+fn find_unused(root: &Folder, unused: &[PathBuf], machine: &Machine) -> Result<Option<PathBuf>> {
+    for folder in unused {
+        if has_our_clock(root, folder, machine, false)? {
+            return Ok(Some(folder.clone()));
+        }
     }
 
-    // A container may have its own boot id and still share the kernel's clock. If this file
-    // system's locks are local, a process whose lock we can see runs on our kernel, so only the
-    // time namespace can differ.
-    file_system.has_own_locks() && machine.shares_time_namespace(folder)
+    Ok(None)
+}
+
+/// Whether the times in this folder come from our clock.
+///
+/// A container may have its own boot id and still share the kernel's clock. `is_on_our_kernel` says
+/// that we can see another process's lock on the folder, in a file system whose locks are local.
+fn has_our_clock(root: &Folder, folder: &Path, machine: &Machine, is_on_our_kernel: bool) -> Result<bool> {
+    if !is_on_our_kernel && !machine.shares_boot(folder) {
+        return Ok(false);
+    }
+
+    // Prefer the offsets, because the kernel reuses the ids of namespaces that have ended.
+    match (machine.offsets(), read_offsets(root, folder)?) {
+        (Some(ours), Some(theirs)) => Ok(ours.as_bytes() == theirs),
+        _ => Ok(machine.shares_time_namespace(folder)),
+    }
+}
+
+fn read_offsets(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
+    if let Some(offsets) = implied_offsets(name) {
+        return Ok(Some(offsets.into()));
+    }
+
+    let Some(folder) = root.folder(name)? else { return Ok(None) };
+    folder.read(OFFSETS)
 }
 
 fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
@@ -211,23 +251,59 @@ mod tests {
         assert!(record.exists());
     }
 
+    fn in_namespace(root: &TempDir, namespace: u64, offset: u64) -> OpenDirectory {
+        open_as(root, &Machine::with_offset(namespace, offset), Access::Write).unwrap()
+    }
+
+    fn has_record(directory: &OpenDirectory) -> bool {
+        directory.folder.path.join("locks/job").exists()
+    }
+
+    #[test]
+    fn namespaces_with_equal_offsets_share_their_locks() {
+        const HOST: u64 = 0xEFFF_FFFA;
+        let root = TempDir::new().unwrap();
+        add_record(&in_namespace(&root, HOST, 0));
+
+        for namespace in [7, 8, HOST] {
+            let user = in_namespace(&root, namespace, 0);
+            assert!(has_record(&user) && user.is_in_place(), "{namespace}");
+            assert_eq!(in_namespace(&root, 9, 0).folder.path, user.folder.path);
+        }
+    }
+
+    #[test]
+    fn reused_namespace_id_with_another_offset_is_another_clock() {
+        for (first, second) in [(0, 60), (60, 0)] {
+            let root = TempDir::new().unwrap();
+            let user = in_namespace(&root, 7, first);
+            add_record(&user);
+
+            let machine = Machine::with_offset(7, second);
+            assert!(find(&user.root, &machine, FileSystem::of(&user.root, root.path()).unwrap()).is_err());
+            drop(user);
+            assert!(!has_record(&in_namespace(&root, 7, second)));
+        }
+    }
+
+    /// A released client knows no offsets, and looks for the name of its own namespace.
     #[test]
     #[cfg(feature = "testing")]
-    fn folder_of_a_released_client_is_shared_and_then_renamed() {
+    fn released_clients_of_the_same_namespace_share_the_folder() {
         let root = TempDir::new().unwrap();
-        let container = |namespace| Machine::without_offset("A".to_owned(), namespace);
-        let released = open_as(&root, &Machine::new("A".to_owned(), 7), Access::Write).unwrap();
-        let record = add_record(&released);
-        assert_eq!(open_as(&root, &container(7), Access::Write).unwrap().folder.path, released.folder.path);
-        drop(released);
+        let released =
+            |namespace| open_as(&root, &Machine::new("A".to_owned(), namespace), Access::Write).unwrap();
+        let record = add_record(&released(7));
 
-        assert!(open_as(&root, &container(7), Access::Read).is_some());
+        let upgraded = in_namespace(&root, 7, 0);
+        assert!(has_record(&upgraded) && has_record(&released(7)));
+        drop(upgraded);
+
+        assert!(open_as(&root, &Machine::with_offset(8, 0), Access::Read).is_some());
         assert!(record.exists(), "a query changes nothing");
 
-        let upgraded = open_as(&root, &container(7), Access::Write).unwrap();
-        let other = open_as(&root, &container(8), Access::Write).unwrap();
-        assert_eq!(other.folder.path, upgraded.folder.path);
-        assert!(other.folder.path.join("locks/job").exists());
+        drop(in_namespace(&root, 8, 0));
+        assert!(has_record(&released(8)));
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //!     floor.lock
 //!     locks/             one file for each lock
 //!     new/               lock files that are still being created
+//!     offsets            outside the initial time namespace: how the clock is shifted
 //!     sweep              the position in `locks/` at which the next sweep begins
 //! ```
 //!

@@ -6,8 +6,10 @@ use std::io;
 use std::path::Path;
 
 /// The id of the machine's own time namespace, which is a constant of the kernel.
-#[cfg(any(target_os = "linux", test))]
 const INITIAL_TIME_NAMESPACE: u64 = 0xEFFF_FFFA;
+
+/// The [offsets](Machine::offsets) of that namespace.
+const NO_OFFSETS: &str = "0 0 0 0";
 
 /// The identity of a clock. Only processes with the same clock can share locks, because times from
 /// another clock are meaningless.
@@ -15,12 +17,11 @@ const INITIAL_TIME_NAMESPACE: u64 = 0xEFFF_FFFA;
 pub(super) struct Machine {
     /// Changes with every boot. Some containers (systemd-nspawn, LXC) also have their own.
     boot_id: String,
-    /// The id of the time namespace, or 0 if the system has none. A namespace without an offset has
-    /// the machine's clock, so it uses the id of the initial namespace.
+    /// The id of the time namespace, or 0 if the system has none. Each namespace can have a
+    /// different clock.
     time_namespace: u64,
-    /// The real id of a namespace without an offset. Clients up to 0.2.9 name their folder after
-    /// it.
-    alias: Option<u64>,
+    /// How that namespace shifts the machine's clocks, if that is known.
+    offsets: Option<String>,
     /// The real boot id, on systems where every boot uses the same folder (macOS). It is stored in
     /// that folder.
     stamp: Option<String>,
@@ -29,13 +30,13 @@ pub(super) struct Machine {
 impl Machine {
     #[cfg(feature = "testing")]
     pub(super) fn new(boot_id: String, time_namespace: u64) -> Self {
-        Self { boot_id, time_namespace, alias: None, stamp: None }
+        Self { boot_id, time_namespace, offsets: None, stamp: None }
     }
 
-    /// Creates the identity for a time namespace that does not shift any clock, as in a container.
-    #[cfg(any(target_os = "linux", test))]
-    pub(super) fn without_offset(boot_id: String, time_namespace: u64) -> Self {
-        Self { boot_id, time_namespace: INITIAL_TIME_NAMESPACE, alias: Some(time_namespace), stamp: None }
+    #[cfg(test)]
+    pub(super) fn with_offset(time_namespace: u64, seconds: u64) -> Self {
+        let offsets = Some(format!("0 0 {seconds} 0"));
+        Self { boot_id: "A".to_owned(), time_namespace, offsets, stamp: None }
     }
 
     /// Creates an identity whose folder has the same name after every boot. We must keep that name
@@ -43,7 +44,7 @@ impl Machine {
     /// folder is in use.
     #[cfg(any(target_os = "macos", test))]
     pub(super) fn with_stamp(boot_id: String) -> Self {
-        Self { boot_id: "any".to_owned(), time_namespace: 0, alias: None, stamp: Some(boot_id) }
+        Self { boot_id: "any".to_owned(), time_namespace: 0, offsets: None, stamp: Some(boot_id) }
     }
 
     /// Identifies the clock of this process.
@@ -61,11 +62,7 @@ impl Machine {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(error),
         };
-
-        if time_namespace != INITIAL_TIME_NAMESPACE && has_no_offset(time_namespace) {
-            return Ok(Self::without_offset(boot_id, time_namespace));
-        }
-        Ok(Self { boot_id, time_namespace, alias: None, stamp: None })
+        Ok(Self { boot_id, time_namespace, offsets: read_offsets(time_namespace), stamp: None })
     }
 
     /// Identifies the clock of this process. We cannot use `kern.boottime` as the id, because it
@@ -101,51 +98,64 @@ impl Machine {
 
     /// The name of the folder for the locks that use this clock.
     pub(super) fn folder(&self) -> String {
-        self.folder_of(self.time_namespace)
+        format!("{FOLDER}{}-{}", self.boot_id, self.time_namespace)
     }
 
-    /// The name that clients up to 0.2.9 give that folder in our time namespace, if it differs.
-    pub(super) fn former_folder(&self) -> Option<String> {
-        self.alias.map(|namespace| self.folder_of(namespace))
-    }
-
-    fn folder_of(&self, time_namespace: u64) -> String {
-        format!("{FOLDER}{}-{time_namespace}", self.boot_id)
+    /// The seconds and nanoseconds by which our time namespace shifts each clock. Namespaces of one
+    /// kernel have the same clock if these are equal.
+    pub(super) fn offsets(&self) -> Option<&str> {
+        self.offsets.as_deref()
     }
 
     /// Whether a clock folder belongs to our time namespace. The result is only meaningful for a
-    /// folder of the current boot.
+    /// folder that is used on our kernel.
     pub(super) fn shares_time_namespace(&self, folder: &Path) -> bool {
-        let Some(name) = folder.file_name().and_then(|name| name.to_str()) else { return false };
-        let Some((_, namespace)) = name.rsplit_once('-') else { return false };
-        let Ok(namespace) = namespace.parse() else { return false };
-        namespace == self.time_namespace || Some(namespace) == self.alias
+        parse_folder(folder).is_some_and(|(_, namespace)| namespace == self.time_namespace)
     }
+
+    pub(super) fn shares_boot(&self, folder: &Path) -> bool {
+        parse_folder(folder).is_some_and(|(boot_id, _)| boot_id == self.boot_id)
+    }
+}
+
+/// The offsets of a clock folder, if they follow from its name.
+pub(super) fn implied_offsets(folder: &Path) -> Option<&'static str> {
+    let (_, namespace) = parse_folder(folder)?;
+    (namespace == INITIAL_TIME_NAMESPACE).then_some(NO_OFFSETS)
+}
+
+/// The boot id and the time namespace in the name of a clock folder.
+fn parse_folder(folder: &Path) -> Option<(&str, u64)> {
+    let name = folder.file_name()?.to_str()?;
+    let (boot_id, namespace) = name.strip_prefix(FOLDER)?.rsplit_once('-')?;
+    Some((boot_id, namespace.parse().ok()?))
+}
+
+/// Reads the offsets of this process's time namespace. They are relative to the initial namespace,
+/// even in a nested one.
+#[cfg(target_os = "linux")]
+fn read_offsets(time_namespace: u64) -> Option<String> {
+    use std::fs;
+    use std::os::unix::fs::MetadataExt as _;
+
+    if time_namespace == INITIAL_TIME_NAMESPACE {
+        return Some(NO_OFFSETS.to_owned());
+    }
+
+    // The file describes the namespace of our future children, which is not ours after `unshare`.
+    let of_children = fs::metadata("/proc/self/ns/time_for_children").ok()?;
+    if of_children.ino() != time_namespace {
+        return None;
+    }
+
+    // Each line has a clock, seconds and nanoseconds.
+    let text = fs::read_to_string("/proc/self/timens_offsets").ok()?;
+    let numbers: Vec<_> = text.lines().flat_map(|line| line.split_whitespace().skip(1)).collect();
+    (!numbers.is_empty()).then(|| numbers.join(" "))
 }
 
 /// The prefix of the names of clock folders.
 pub(super) const FOLDER: &str = "clock-";
-
-/// Whether this process's time namespace is known to have the clocks of the initial one.
-#[cfg(target_os = "linux")]
-fn has_no_offset(time_namespace: u64) -> bool {
-    use std::fs;
-    use std::os::unix::fs::MetadataExt as _;
-
-    let Ok(offsets) = fs::read_to_string("/proc/self/timens_offsets") else { return false };
-
-    // That file describes the namespace of our future children, which is not ours after `unshare`.
-    let Ok(of_children) = fs::metadata("/proc/self/ns/time_for_children") else { return false };
-    of_children.ino() == time_namespace && are_all_zero(&offsets)
-}
-
-/// Checks the text of `timens_offsets`. Each line has a clock, seconds and nanoseconds, which are
-/// relative to the initial namespace even in a nested one.
-#[cfg(any(target_os = "linux", all(test, unix)))]
-fn are_all_zero(offsets: &str) -> bool {
-    let is_zero = |line: &str| line.split_whitespace().skip(1).eq(["0", "0"]);
-    !offsets.is_empty() && offsets.lines().all(is_zero)
-}
 
 /// Parses a UUID that is followed by a newline or by NUL bytes.
 #[cfg(unix)]
@@ -169,15 +179,6 @@ mod tests {
         for bad in [&b""[..], b"\0\0", b"../a", b"a\0b", b"\xff"] {
             assert!(parse_boot_id(bad, "source").is_err(), "{bad:?}");
         }
-    }
-
-    #[test]
-    fn any_offset_is_another_clock() {
-        assert!(are_all_zero("monotonic           0         0\nboottime            0         0\n"));
-        for boottime in ["1 0", "0 1", "-1 999999999", "0", "0 0 1", ""] {
-            assert!(!are_all_zero(&format!("monotonic 0 0\nboottime {boottime}\n")), "{boottime}");
-        }
-        assert!(!are_all_zero(""));
     }
 
     #[test]

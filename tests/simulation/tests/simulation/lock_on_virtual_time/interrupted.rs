@@ -104,9 +104,8 @@ fn undelivered_lock_has_no_minimum_hold_time() {
 fn acquire_all_returns_no_lock_that_was_lost_during_the_wait() {
     let world = World::new(3);
     (0..3).for_each(|node| world.occupy(node, 5 * SECOND));
-    let client = world.client();
-    client.meets_for(Op::Extend, &Fault::refuse());
-    let both = [client.locks.lock("A").ttl(SECOND), client.locks.lock("a")];
+    let locks = world.client().locks;
+    let both = [locks.lock("A").ttl(SECOND).renew_at_most(SECOND), locks.lock("a")];
     let guards = world.within(6 * SECOND, Lock::acquire_all(both)).unwrap();
     assert!(guards.iter().all(|guard| guard.is_valid()));
 }

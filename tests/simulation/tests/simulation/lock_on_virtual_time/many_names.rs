@@ -228,7 +228,7 @@ fn call_that_is_dropped_at_any_time_leaves_no_key_or_ticket() {
 
 #[test]
 fn early_names_are_valid_after_a_wait_beyond_their_ttl() {
-    // The renewal limit counts only from the end of the wait.
+    // Without renewals, the early names expire and are acquired again.
     for renew_limit in [HOUR, Duration::ZERO] {
         let world = World::new(3);
         let client = distant(&world);
