@@ -25,17 +25,19 @@ fn damage(name: &str) -> Option<&'static str> {
     if name != name.trim() {
         return Some("begins or ends with white space");
     }
-    if ['"', '\''].into_iter().any(|quote| name.starts_with(quote) && name.ends_with(quote)) {
+    if is_quoted(name, '"') || is_quoted(name, '\'') {
         return Some("includes its quotation marks");
     }
-    if name.split('$').skip(1).any(begins_with_variable) {
+    // A dollar sign alone is common in real names, such as `V$SESSION`.
+    if name.contains("${") || name.contains("$(") {
         return Some("contains a variable that was not expanded");
     }
 
     None
 }
 
-/// Whether the text after a dollar sign begins with `{`, `(`, or a name in capitals.
-fn begins_with_variable(text: &str) -> bool {
-    text.starts_with(['{', '(']) || matches!(text.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z' | b'_', ..])
+/// Whether one pair of quotes encloses the whole text.
+fn is_quoted(text: &str, quote: char) -> bool {
+    let inner = text.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote));
+    inner.is_some_and(|inner| !inner.contains(quote))
 }

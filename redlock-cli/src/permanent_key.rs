@@ -14,13 +14,14 @@ const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// Such a key rarely appears later, and a standby can wait for months.
 const LATER_PAUSE: Duration = Duration::from_secs(300);
 
-/// Warns once each time that such a key has appeared.
-pub(crate) async fn report(locks: &Locks, name: &LockName) -> Infallible {
+/// Warns once each time that such a key has appeared. Sends no request unless `is_waiting`, because
+/// on etcd a query can delay the renewal of its own client's lock.
+pub(crate) async fn report(locks: &Locks, name: &LockName, is_waiting: impl Fn() -> bool) -> Infallible {
     sleep(FIRST_PAUSE).await;
 
     let mut was_blocked = false;
     loop {
-        let is_blocked = is_blocked(locks, name).await;
+        let is_blocked = is_waiting() && is_blocked(locks, name).await;
         if is_blocked && !was_blocked {
             log::warn(format_args!(
                 "waits: {name} is held by an unidentified client, and its key has no TTL. If that client has \

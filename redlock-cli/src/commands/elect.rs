@@ -200,11 +200,12 @@ impl Args {
             }
         };
 
+        let is_standby = || election.health() == Health::Standby;
         let result = tokio::select! {
             biased;
             result = self.campaign(&election, &reporter, margins, settings, front) => result,
             never = explain::report_outages(&locks, &election) => match never {},
-            never = Box::pin(permanent_key::report(&locks, name)) => match never {},
+            never = Box::pin(permanent_key::report(&locks, name, is_standby)) => match never {},
         };
 
         reporter.set_unless_stalled(State::Ended);

@@ -75,6 +75,7 @@ impl Args {
 
         output::line("These nodes will be admitted immediately, as one fleet:");
         listing::print(&nodes);
+        report_larger_quorum(&nodes);
         let mut traces = Traces::find(&builder, &nodes).await?;
         traces.report(&nodes).await;
 
@@ -99,6 +100,21 @@ impl Args {
         output::line("Admitted:");
         listing::print(locks.nodes());
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Points out a stored quorum above a majority. Lowering it would lock its clients out.
+fn report_larger_quorum(nodes: &[Arc<dyn Node>]) {
+    for node in nodes {
+        let MemoryStatus::Marked(marker) = node.standing() else { continue };
+
+        let quorum = marker.charter.quorum;
+        if quorum > marker.charter.nodes / 2 + 1 {
+            return output::line(format!(
+                "Their clients use a quorum of {quorum}. To keep it, this command needs a configuration \
+                 file with quorum = {quorum}."
+            ));
+        }
     }
 }
 

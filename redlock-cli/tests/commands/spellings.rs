@@ -162,13 +162,12 @@ fn wrapped_lists_name_the_same_nodes() {
 }
 
 /// Texts that a template or an environment file has damaged, each with a part of its warning.
-const DAMAGED: [(&str, &str); 6] = [
+const DAMAGED: [(&str, &str); 5] = [
     ("app\r", "carriage return"),
     ("app ", "white space"),
     ("\"app\"", "quotation marks"),
     ("${APP}", "not expanded"),
     ("job-$(APP)", "not expanded"),
-    ("$APP:job", "not expanded"),
 ];
 
 #[test]
@@ -187,7 +186,9 @@ fn damaged_name_or_prefix_gets_one_warning() {
     let logged = with_prefix("${APP}", &["run", "--log", "json", "${JOB}", "true"]);
     assert_eq!(logged.stderr.matches("not expanded").count(), 2, "{logged}");
     assert!(logged.stderr.lines().all(|line| line.starts_with('{')), "{logged}");
-    assert_eq!(with_prefix("o'brien", &["run", "Outer$Inner{1}", "true"]).stderr, "");
+    for harmless in ["o'brien", "Outer$Inner{1}", "MSSQL$SQLEXPRESS", "$SYS", "'a' or 'b'"] {
+        assert_eq!(with_prefix(harmless, &["run", harmless, "true"]).stderr, "");
+    }
 }
 
 #[test]

@@ -56,19 +56,21 @@ fn damage(text: &str) -> Option<&'static str> {
     if text != text.trim() {
         return Some("begins or ends with white space");
     }
-    if ['"', '\''].into_iter().any(|quote| text.starts_with(quote) && text.ends_with(quote)) {
+    if is_quoted(text, '"') || is_quoted(text, '\'') {
         return Some("includes its quotation marks");
     }
-    if text.split('$').skip(1).any(begins_with_variable) {
+    // A dollar sign alone is common in real names, such as `V$SESSION`.
+    if text.contains("${") || text.contains("$(") {
         return Some("contains a variable that was not expanded");
     }
 
     None
 }
 
-/// Whether the text after a dollar sign begins with `{`, `(`, or a name in capitals.
-fn begins_with_variable(text: &str) -> bool {
-    text.starts_with(['{', '(']) || matches!(text.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z' | b'_', ..])
+/// Whether one pair of quotes encloses the whole text.
+fn is_quoted(text: &str, quote: char) -> bool {
+    let inner = text.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote));
+    inner.is_some_and(|inner| !inner.contains(quote))
 }
 
 #[cfg(test)]
@@ -77,7 +79,9 @@ mod tests {
 
     #[test]
     fn ordinary_settings_are_not_suspicious() {
-        for text in ["", "due:lock", "{orders}", "o'brien", "Outer$Inner", "5$", "/run/lock/my app"] {
+        for text in
+            ["", "due:lock", "{orders}", "o'brien", "V$SESSION", "'a' or 'b'", "5$", "/run/lock/my app"]
+        {
             assert_eq!(damage(text), None, "{text}");
         }
         for address in

@@ -28,7 +28,7 @@ impl Args {
         }
 
         let mut acquired = Box::pin(self.acquire(locks, name, limit));
-        let mut key_check = Box::pin(permanent_key::report(locks, name));
+        let mut key_check = Box::pin(permanent_key::report(locks, name, || true));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
         let mut wants_reason = true;
         loop {
