@@ -53,6 +53,7 @@
 #![cfg_attr(feature = "file", doc = "[choosing]: crate::backend::file")]
 #![cfg_attr(feature = "redis", doc = "[planned failover]: crate::backend::redis::RedisConfig::sentinel")]
 #![cfg_attr(feature = "redis", doc = "[sentinels]: crate::backend::redis::RedisConfig::sentinel")]
+//! [endings]: crate::Lock::takeover_delay
 //! [checks]: crate::preflight
 //! [choosing]: crate::backend
 //! [planned failover]: crate::backend

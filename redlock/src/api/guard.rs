@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, select_all};
 use smallvec::{SmallVec, smallvec};
 
+use crate::api::cancel::is_cutting_short;
 use crate::api::error::AcquireError;
 use crate::api::lock::conflicts::warn_of_risk_margin;
 use crate::compact::{join_all, precompiled, try_join_all};
@@ -173,6 +174,16 @@ impl Held {
     pub(crate) fn stall(&self) {
         for hold in &self.holds {
             hold.lease.step(Event::Stall);
+        }
+    }
+
+    /// Waits for a loss in one group, and ends the leases in the other too. They would otherwise be
+    /// renewed for as long as the lost guard exists.
+    async fn spread_loss(self) {
+        let Some(reason) = self.lost().await else { return };
+
+        for hold in self.holds.iter().filter(|hold| hold.state().held().is_ok()) {
+            hold.lease.step(Event::Lose(reason));
         }
     }
 
@@ -396,6 +407,8 @@ impl LockGuard {
     pub(crate) fn and(mut self, mut second: Self) -> Self {
         self.held.holds.extend(second.holds().cloned());
         self.leases.append(&mut second.leases);
+
+        self.held.holds[0].lease.env().spawn(Box::pin(self.held().spread_loss()));
         self
     }
 
@@ -567,6 +580,10 @@ impl Deref for LockGuard {
 
 impl Drop for LockGuard {
     fn drop(&mut self) {
+        if is_cutting_short() {
+            self.mark_cut_short();
+        }
+
         // A lease that is not handed over is released in the background when it is dropped.
         for (mut lease, hold) in self.leases.drain(..).zip(&self.held.holds) {
             lease.hand_off(hold);

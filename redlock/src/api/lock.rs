@@ -36,7 +36,6 @@ use crate::api::cancel::run_under;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::compact::precompiled;
-use crate::engine::acquire::Position;
 use crate::engine::core::ClientState;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::local_queue::LockKind;
@@ -236,10 +235,11 @@ impl Lock {
     /// from the TTL alone.
     ///
     /// The delay also applies if [`run`](Lock::run) cancels its work because the lock is lost. The
-    /// keys are then left to expire, so others wait for the remaining validity and the delay. Work
-    /// that returns releases the lock immediately, and so does a guard or future that you drop,
-    /// even after a loss. If such work may still take effect, call
-    /// [`let_expire`](LockGuard::let_expire) instead.
+    /// keys are then left to expire, so others wait for the remaining validity and the delay. The
+    /// same applies to any lock with a delay that the cancelled work holds itself. Work that
+    /// returns releases the lock immediately, and so does a guard or future that you drop, even
+    /// after a loss. If such work may still take effect, call [`let_expire`](LockGuard::let_expire)
+    /// instead.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }
@@ -542,11 +542,7 @@ impl Lock {
         let lock = self.clone();
         precompiled(async move {
             let started = lock.now()?;
-            let guard = match &lock.second {
-                None => lock.try_here(started, Position::default()).await?,
-                Some(second) => lock.try_both(second, started).await?,
-            };
-            let Some(guard) = guard else { return Ok(None) };
+            let Some(guard) = lock.try_once(started).await? else { return Ok(None) };
 
             if lock.has_times_to_restart() {
                 match LockGuard::restart_times(std::slice::from_ref(&guard)).await {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
-use tokio::task::unconstrained;
 
 use super::candidate::Candidate;
 use super::eligibility::{Candidacy, Mandate};
@@ -305,14 +304,13 @@ impl Term {
     /// call waits again. Cancel safe and level-triggered.
     pub async fn stop_requested(&self) -> StopReason {
         self.ending.expect_clean_up();
-
-        // A loop that polls this once between its steps must see the request, even if its task has
-        // used up tokio's cooperative budget.
-        unconstrained(self.must_stop()).await
+        self.must_stop().await
     }
 
     /// Whether the leader must stop working: see [`stop_requested`](Term::stop_requested). It does
-    /// not block or need a runtime, so a thread can call it between its steps.
+    /// not block or need a runtime, so call it between the steps of a loop. Polling
+    /// `stop_requested` once instead can miss a request while the task has used up tokio's
+    /// cooperative budget.
     pub fn is_stop_requested(&self) -> bool {
         self.ending.expect_clean_up();
 

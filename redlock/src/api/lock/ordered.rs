@@ -1,8 +1,6 @@
 //! Passes the locks of one call to the engine's pipeline, each with its limits.
 
-use std::convert::Infallible;
-use std::future::pending;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,11 +11,8 @@ use super::failure::{Rivals, ran_out_of_time};
 use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::compact::join_all;
 use crate::engine::acquire::Position;
 use crate::engine::acquire::pipeline::{OrderedLocks, WaitSignal};
-use crate::engine::hold::lease::Hold;
-use crate::env::lock;
 use crate::id::Instant;
 
 pub(super) struct Ordered<'a> {
@@ -31,8 +26,6 @@ pub(super) struct Ordered<'a> {
     is_sequential: bool,
     /// The start of the call, once it has had to start over.
     arrived: OnceLock<Instant>,
-    /// The holds with a renewal limit that the call has been granted so far.
-    limited: Mutex<Vec<Hold>>,
 }
 
 impl<'a> Ordered<'a> {
@@ -42,50 +35,12 @@ impl<'a> Ordered<'a> {
         // one attempt each could both take some of the locks, so that both fail.
         let is_sequential = locks.iter().any(|lock| limits_attempts(lock));
 
-        Self {
-            locks,
-            wait,
-            rivals: Rivals::default(),
-            is_sequential,
-            arrived: OnceLock::new(),
-            limited: Mutex::default(),
-        }
+        Self { locks, wait, rivals: Rivals::default(), is_sequential, arrived: OnceLock::new() }
     }
 
     /// Keeps the arrival time of the call in the wait queues when it starts over.
     pub(super) fn keep_arrival(&self, arrived: Instant) {
         self.arrived.get_or_init(|| arrived);
-    }
-
-    /// Keeps the renewal limits of earlier locks from running out during the wait for a later one.
-    /// This runs in the caller's task, so the limits still bound a call that is not polled.
-    pub(super) async fn postpone_renew_limits(&self) -> Infallible {
-        let [first, _, ..] = self.locks else { return pending().await };
-        let Some(client) = &first.client else { return pending().await };
-        let Some(ttl) = self.locks.iter().filter_map(|lock| ttl_if_limited(lock)).min() else {
-            return pending().await;
-        };
-
-        let env = &client.driver.env;
-        loop {
-            env.sleep_until(env.now().saturating_add(ttl / 3)).await;
-
-            // A lock that is lost anyway is noticed when the wait is over.
-            let holds = self.valid_limited_holds();
-            join_all(holds.iter().map(Hold::restart_times)).await;
-        }
-    }
-
-    fn valid_limited_holds(&self) -> Vec<Hold> {
-        let mut holds = std::mem::take(&mut *lock(&self.limited));
-        holds.retain(|hold| hold.state().held().is_ok());
-
-        lock(&self.limited).extend_from_slice(&holds);
-        holds
-    }
-
-    fn record_limited(&self, guard: &LockGuard) {
-        lock(&self.limited).extend(guard.holds().cloned());
     }
 
     /// The start and deadline of the wait for a lock whose acquisition begins now.
@@ -144,13 +99,7 @@ impl OrderedLocks for Ordered<'_> {
             let arrived = self.arrived.get().copied();
             let siblings =
                 Siblings { position: self.position(index), signal: Some(&signal), rivals, arrived };
-            let acquired = lock.acquire_until(started, deadline, siblings).await;
-            let guard = acquired.map_err(|error| self.rivals.explain(error))?;
-
-            if lock.renew_limit.is_some() {
-                self.record_limited(&guard);
-            }
-            Ok(guard)
+            lock.acquire_until(started, deadline, siblings).await.map_err(|error| self.rivals.explain(error))
         })
     }
 
@@ -159,15 +108,6 @@ impl OrderedLocks for Ordered<'_> {
         // wait limit, try it again.
         self.wait.is_none() && ran_out_of_time(error)
     }
-}
-
-/// The TTL on which the holder may rely, if the lock has a renewal limit.
-fn ttl_if_limited(lock: &Lock) -> Option<Duration> {
-    lock.renew_limit?;
-
-    let (client, _, ttl) = lock.validate().ok()?;
-    let (reliable, _) = client.settings.split_ttl(ttl);
-    Some(reliable.get())
 }
 
 /// Whether the lock has a fixed number of attempts. A wait limit of zero means one.

@@ -8,10 +8,12 @@ use super::Lock;
 use super::ordered::Ordered;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::compact::join_all;
 use crate::engine::acquire::pipeline::acquire_pipelined;
 use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;
 use crate::id::{Instant, LockName};
+use crate::{LockState, LostReason};
 
 mod sealed {
     pub trait Sealed {}
@@ -52,9 +54,9 @@ impl Lock {
     /// The call waits for busy locks in the order of their names, regardless of the order of the
     /// arguments, so two callers cannot deadlock. Free locks are acquired together, unless one has
     /// [`retries`](Lock::retries) or a wait limit of zero. Locks that are already held are renewed
-    /// while the call waits for the next one. Limits apply to each lock separately, and
-    /// [`renew_at_most`](Lock::renew_at_most) counts from the end of the whole wait. If a lock is
-    /// lost meanwhile, all of them are acquired again.
+    /// while the call waits for the next one. Limits apply to each lock separately. If a lock is
+    /// lost meanwhile, all of them are acquired again. One that has only reached its
+    /// [renewal limit](Lock::renew_at_most) is simply taken again at the end, if it is still free.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
@@ -214,11 +216,8 @@ pub(super) fn acquire_in_order<'a>(
                 ordered.keep_arrival(began);
             }
 
-            let guards = tokio::select! {
-                biased;
-                guards = acquire_pipelined(ordered) => guards?,
-                never = ordered.postpone_renew_limits() => match never {},
-            };
+            let guards = acquire_pipelined(ordered).await?;
+            let Some(guards) = replace_outlasted(locks, guards).await else { return Ok(None) };
             restart_or_repeat(locks, guards, began, attempts).await
         };
 
@@ -230,6 +229,29 @@ pub(super) fn acquire_in_order<'a>(
         LockGuard::deliver(&guards)?;
         Ok(guards)
     })
+}
+
+/// Takes each lock again whose renewal limit has run out during the wait, if it is still free.
+/// Starting over instead would give up the later locks, and a wait that is always longer than the
+/// limit would never end. Returns `None` if the call must start over after all.
+///
+/// This cannot deadlock, because it does not wait for a holder.
+async fn replace_outlasted(locks: &[&Lock], guards: Vec<LockGuard>) -> Option<Vec<LockGuard>> {
+    let is_outlasted = |guard: &LockGuard| guard.state() == LockState::Lost(LostReason::RenewLimit);
+    if !guards.iter().any(is_outlasted) {
+        return Some(guards);
+    }
+
+    let replacements = locks.iter().zip(guards).map(|(lock, guard)| async move {
+        if !is_outlasted(&guard) {
+            return Some(guard);
+        }
+
+        // Wait for the release, so that the old keys do not refuse the new request.
+        let _ = guard.release().await;
+        lock.try_once(lock.now().ok()?).await.ok()?
+    });
+    join_all(replacements).await.into_iter().collect()
 }
 
 /// Restarts the minimum hold times and renewal limits once all locks are held. Returns `None` if

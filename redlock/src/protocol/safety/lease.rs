@@ -230,6 +230,8 @@ impl LeaseMachine {
             Event::SetAside => self.set_aside(now),
             Event::Begin(terms) => return self.begin(terms, now),
 
+            // A destructor of the cancelled work may have left the keys to expire.
+            Event::CutShort if self.ending == Ending::Unfinished => {}
             Event::CutShort => self.ending = Ending::CutShort,
             Event::LetExpire => self.ending = Ending::Unfinished,
             Event::Release => return self.release(now),

@@ -89,6 +89,39 @@ test_ends! {
     stall_delays_the_rival_of_cancelled_work: Stalls,
 }
 
+#[test]
+fn locks_of_cancelled_work_share_its_ending() {
+    for (is_outage, holders) in [(true, 3), (false, 0)] {
+        let world = World::new(3);
+        let client = world.client();
+        let election = client.locks.election(NAME).ttl(3 * SECOND);
+        let locks = client.locks.clone();
+        let leading = election.keep_running(move |_| {
+            let [outer, inner] = ["outer", "inner"].map(|name| locks.lock(name).takeover_delay(DELAY));
+            outer.run(move |_| async move {
+                let _guard = inner.acquire().await.unwrap();
+                std::future::pending().await
+            })
+        });
+        drop(client.env.run(leading));
+        world.sim.advance(SECOND);
+        assert_eq!(["outer", "inner"].map(|name| world.holders(name)), [3; 2]);
+
+        if is_outage {
+            client.meets_for(Op::Extend, &Fault::refuse());
+            world.sim.advance(3 * SECOND);
+        }
+        election.retire();
+        world.sim.advance(2 * SECOND);
+        assert_eq!(["outer", "inner"].map(|name| world.holders(name)), [holders; 2]);
+
+        // Later guards on this thread are not affected.
+        drop(world.within(SECOND, client.locks.lock("later").takeover_delay(DELAY).acquire()));
+        world.sim.advance(MS);
+        assert_eq!(world.holders("later"), 0);
+    }
+}
+
 fn check_all_holders(end: End) {
     let mut faults = Vec::new();
     for kind in Kind::ALL.into_iter().filter(|&kind| end.applies_to(kind)) {

@@ -87,7 +87,14 @@ fn work_that_is_cut_short_keeps_its_keys_only_for_a_takeover_delay() {
 fn no_event_releases_keys_left_to_expire() {
     let lose = Event::Lose(LostReason::Missing);
     for before in [Event::Tick, Event::Lose(LostReason::Revoked)] {
-        for later in [Event::Release, Event::Shutdown, Event::Offer { hold: 0 }, Event::RetryReleases, lose] {
+        for later in [
+            Event::Release,
+            Event::Shutdown,
+            Event::Offer { hold: 0 },
+            Event::RetryReleases,
+            Event::CutShort,
+            lose,
+        ] {
             assert!(
                 !releases(PLAIN, &[Event::Deliver, before, Event::LetExpire, later, Event::Drop]),
                 "{before:?} {later:?}"

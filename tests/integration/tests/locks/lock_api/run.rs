@@ -100,17 +100,6 @@ async fn used_up_budget_hides_no_loss() {
     }
 }
 
-#[tokio::test]
-async fn used_up_budget_hides_no_request_to_stop() {
-    let locks = patient().memory().build().await.unwrap();
-    let election = locks.election("a");
-    let leadership = election.campaign().await.unwrap();
-
-    election.retire();
-    exhaust_budget();
-    assert!(leadership.stop_requested().now_or_never().is_some());
-}
-
 #[test]
 fn future_does_not_grow_with_its_work() {
     const WORK_BYTES: usize = 64 * 1024;

@@ -106,6 +106,7 @@ impl Guard {
     }
 }
 
+#[allow(clippy::large_enum_variant, reason = "a test has only one")]
 enum Control {
     /// The caller has the work and the guard. They are dropped in this order.
     Caller(Work, Guard),

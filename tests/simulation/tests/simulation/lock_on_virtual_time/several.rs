@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, select};
+use futures::future::join;
 use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{AcquireError, Lock, LockGroups, LockGuard, Locks};
+use redlock::{AcquireError, Lock, LockGroups, LockGuard, LockState, Locks, LostReason};
 
 use crate::world::{HOUR, MS, SECOND, World};
 
@@ -158,17 +158,34 @@ fn wait_beyond_the_renewal_limit_takes_one_turn() {
 }
 
 #[test]
-fn renewal_limit_bounds_a_waiting_call_that_is_no_longer_polled() {
+fn renewal_limit_frees_an_earlier_lock_of_a_waiting_call() {
     let world = World::new(3);
-    let (locks, other) = (world.client().locks, world.client());
-    let _guard = world.acquire(&other, "b", 30 * SECOND);
-    let wanted = [locks.lock("a").ttl(SECOND).renew_at_most(SECOND), locks.lock("b")];
-    let mut both = Box::pin(Lock::acquire_all(wanted));
+    let (client, other) = (world.client(), world.client());
+    let second = world.acquire(&other, "b", 30 * SECOND);
+    let wanted = [client.locks.lock("a").ttl(SECOND).renew_at_most(SECOND), client.locks.lock("b")];
+    let both = client.env.run(Lock::acquire_all(wanted));
+    world.sim.advance(MS);
 
-    world.sim.block_on(select(&mut both, world.sim.sleep(5 * SECOND)));
-    assert_eq!(world.holders("a"), 3);
+    // The call must give up the later lock again, or the two would wait for each other.
+    let first = world.within(3 * SECOND, other.locks.lock("a").acquire()).unwrap();
+    drop(second);
+    world.sim.advance(SECOND);
+    assert_eq!(world.holders("b"), 0);
+
+    drop(first);
+    assert!(world.within(SECOND, both).unwrap().unwrap().iter().all(|guard| guard.is_valid()));
+}
+
+#[test]
+fn lock_that_is_lost_in_one_group_expires_in_the_other() {
+    let world = World::new(2);
+    let east = world.start(vec![world.equal_links(0).remove(0)], |builder| builder.build());
+    let groups = changing_groups(&east.locks, &client_of(&world, 1));
+    let guard = world.within(SECOND, groups.lock("a").ttl(SECOND).acquire()).unwrap();
+
+    east.meets(&Fault::refuse());
     world.sim.advance(2 * SECOND);
-    assert_eq!(world.holders("a"), 0);
+    assert_eq!((guard.state(), world.holders("a")), (LockState::Lost(LostReason::Expired), 0));
 }
 
 /// A client of one node.

@@ -86,11 +86,12 @@ fn lost_or_rejected_reply_hides_no_rival() {
 }
 
 #[test]
-fn reply_to_a_cancelled_round_ends_the_lease_and_releases_its_key() {
+fn reply_to_a_cancelled_round_ends_the_lease_and_its_key_goes_with_the_guard() {
     let mut lease = held(1, PLAIN);
     let vote = renew(&mut lease, RESTARTED, TOP + 1);
     let _ = lease.step(Event::Cancel(vote.round), at(1));
 
-    assert_eq!(lease.step(Event::Vote(vote), at(1)).requests.len(), 1);
+    assert_eq!(lease.step(Event::Vote(vote), at(1)).requests.len(), 0);
     assert_eq!(lease.state(), SUPERSEDED);
+    assert_eq!(lease.step(Event::Drop, at(1)).requests.len(), 1);
 }
