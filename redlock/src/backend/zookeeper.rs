@@ -82,8 +82,9 @@ use state::ZooKeeperState;
 /// has a lock named `jobs`. The inner prefix then refuses the names `lock` and `wait-NUMBER`
 /// (`WrongType`), because their znodes would be mistaken for the lock `jobs` and its waiters.
 ///
-/// A name is also refused if its znode contains another program's data. An empty znode is used, and
-/// later swept, so do not share a prefix with other programs.
+/// A name is also refused if its znode contains another program's data. A znode that is empty, or
+/// whose data looks like ours (two integers), is used and later swept, so do not share a prefix
+/// with other programs.
 ///
 /// # Sessions
 /// A node has one session. An ephemeral znode has no TTL, and lives as long as its session. A lock

@@ -411,7 +411,7 @@ impl FindingKind {
             }
             Self::ForgetsOnRestart { .. } => {
                 "safe with the restart guard, but costs a quarantine; without it, set appendonly yes and \
-                 appendfsync always, or start the server again only after maxExpiration"
+                 appendfsync always, with io-threads 1, or start the server again only after maxExpiration"
             }
             Self::DiskFails { .. } => "free up disk space; see its log for the reason",
             Self::Loading => "run `redlock wait`, which returns once it has loaded",

@@ -254,7 +254,7 @@ fn advice_without_guard(cost: &RestartCost) -> Option<String> {
     }
 
     Some(format!(
-        "{}, so a restart can give a lock a second holder: {}; or set appendonly yes and appendfsync always there",
+        "{}, so a restart can give a lock a second holder: {}; or set appendonly yes and appendfsync always there, with io-threads 1",
         cost.reason,
         cost.advice.as_ref()?
     ))
