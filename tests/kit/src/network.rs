@@ -19,6 +19,7 @@
 
 mod connection;
 mod held;
+mod injector;
 mod leg;
 mod observer;
 mod proxy;
@@ -28,6 +29,7 @@ mod scanner;
 mod tamper;
 mod wire;
 
+pub use injector::RequestFault;
 pub use observer::{Barrier, Hold, Message, Stage};
 pub use proxy::{Direction, Proxy};
 pub use resp::{Command, Reply, Value};

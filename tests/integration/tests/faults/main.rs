@@ -6,5 +6,6 @@ mod network;
 mod quorum_under_faults;
 mod restart_guard;
 mod servers;
+mod sweep;
 
 redlock_testkit::prepare_environment!();

@@ -15,6 +15,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::held::{Inlet, Mark, Part, queue};
+use super::injector::Injector;
 use super::leg::{Leg, Pending, Reader};
 use super::observer::Tap;
 use super::proxy::{Conditions, Proxy};
@@ -104,10 +105,12 @@ async fn carry(
     }
     let is_opaque = Arc::new(AtomicBool::new(false));
     let [(requests, requests_out), (replies, replies_out)] = proxy.wires.clone().map(queue);
+    let injector =
+        Injector { client, replies: &replies, choose: proxy.tampering().chooser, state: Arc::default() };
     tokio::select! {
-        end = pass_replies(replies_out, client, proxy) => end,
+        end = pass_replies(replies_out, &injector, proxy) => end,
         end = pass_requests(requests_out, proxy, route, server, &replies, &is_opaque, tap) => end,
-        () = read_requests(client, proxy, &requests, &is_opaque, tap) => End::Closed,
+        () = read_requests(&injector, proxy, &requests, &is_opaque, tap) => End::Closed,
     }
 }
 
@@ -124,10 +127,16 @@ async fn is_stillborn(client: &TcpStream, proxy: &Proxy) -> bool {
 }
 
 /// Never returns, because requests that were read may still be waiting.
-async fn read_requests(client: &TcpStream, proxy: &Proxy, inlet: &Inlet, is_opaque: &AtomicBool, tap: &Tap) {
+async fn read_requests(
+    injector: &Injector<'_>,
+    proxy: &Proxy,
+    inlet: &Inlet,
+    is_opaque: &AtomicBool,
+    tap: &Tap,
+) {
     let mut scanner = Scanner::for_commands(proxy.protocol());
-    let mut reader = Reader::new(client, proxy.tampering().request_lines);
-    while let Some(chunk) = reader.next().await {
+    let mut reader = Reader::new(injector.client, proxy.tampering().request_lines);
+    while let Some(chunk) = injector.next_request(&mut reader).await {
         let mut bytes = &chunk[..];
         while !bytes.is_empty() {
             let begins = scanner.is_between_messages().then(|| proxy.count());
@@ -220,7 +229,7 @@ async fn pass_requests(
     pending().await
 }
 
-async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, proxy: &Proxy) -> End {
+async fn pass_replies(mut replies: UnboundedReceiver<Part>, injector: &Injector<'_>, proxy: &Proxy) -> End {
     let mut conditions = proxy.watch();
     let mut is_there = true;
     while let Some(part) = replies.recv().await {
@@ -241,8 +250,9 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
                 if let Some(observed) = observed {
                     observed.forwarded();
                 }
+                let bytes = injector.filter_reply(bytes).await;
                 // The server keeps running the requests of a client that has gone.
-                is_there = is_there && super::leg::write(client, &bytes).await.is_ok();
+                is_there = is_there && super::leg::write(injector.client, &bytes).await.is_ok();
             }
             Part::End => break,
         }

@@ -103,10 +103,7 @@ impl Leg {
     }
 
     pub(super) fn end(&self) {
-        // The server may have disconnected already.
-        if let Ok(same) = self.server.as_fd().try_clone_to_owned() {
-            let _ = net::TcpStream::from(same).shutdown(net::Shutdown::Write);
-        }
+        shut_down(&self.server, net::Shutdown::Write);
     }
 }
 
@@ -261,6 +258,13 @@ async fn read(from: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             done => return done,
         }
+    }
+}
+
+pub(super) fn shut_down(stream: &TcpStream, how: net::Shutdown) {
+    // The peer may have disconnected already.
+    if let Ok(same) = stream.as_fd().try_clone_to_owned() {
+        let _ = net::TcpStream::from(same).shutdown(how);
     }
 }
 

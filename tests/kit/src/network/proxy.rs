@@ -11,6 +11,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use super::held::Counted;
+use super::injector::RequestFault;
 use super::scanner::Protocol;
 use super::tamper::{Request, Rewrite, Tampering, Treatment};
 use super::wire::Wire;
@@ -267,6 +268,12 @@ impl Proxy {
         lock(&self.tampering).spies.push(Arc::new(spy));
     }
 
+    /// Shows each request on new connections to `choose`, which may pick a fault for it. A request
+    /// is whatever the client writes in one go. The caller must check that its fault has fired.
+    pub fn inject(&self, choose: impl Fn(&[u8]) -> Option<RequestFault> + Send + Sync + 'static) {
+        lock(&self.tampering).chooser = Some(Arc::new(choose));
+    }
+
     /// The number of open connections.
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
@@ -336,6 +343,6 @@ impl Proxy {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::held::{Inlet, Mark};
+use super::injector::Chooser;
 use super::proxy::Proxy;
 use crate::armed::ArmedFault;
 
@@ -62,6 +63,7 @@ pub(super) type Falsification = (Treatment, ArmedFault);
 #[derive(Clone, Default)]
 pub(super) struct Tampering {
     pub(super) behaviour: Option<(Behaviour, ArmedFault)>,
+    pub(super) chooser: Option<Chooser>,
     pub(super) spies: Vec<Spy>,
     pub(super) request_lines: Option<(Rewrite, ArmedFault)>,
     pub(super) reply_lines: Option<(Rewrite, ArmedFault)>,
