@@ -4,7 +4,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
-use redlock::node::{Description, Effect, Fence, NodeErrorKind, RevokeRequest};
+use redlock::node::{
+    Description, Effect, Fence, NodeErrorKind, NodeFuture, ReleaseRequest, Reply, RevokeRequest,
+};
 use redlock_testkit::asking::{acquisition, extension, from_now, owner, raising, release_behind, ttl};
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::LIMIT;
@@ -35,31 +37,60 @@ fn races_end_no_lock_and_lower_no_token() {
     fixture.release_is_unsettled_while_a_lease_is_left();
 }
 
-#[test]
-fn release_does_not_wait_for_the_long_timeout_of_a_hung_extension() {
-    let server = start_unsynced(1);
-    let relay = Relay::to(server.member(0).address());
-    let node = asking_at(&[&relay.address]);
-    assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
-
-    // This extension may wait for 200 s. With a description, it needs no read first.
+/// Starts an extension of the lock `a` that may wait for 200 s. The relay holds back the first copy
+/// of its transaction until the returned sender is dropped.
+fn hang_extension(node: &Arc<EtcdNode>, relay: &Relay) -> (NodeFuture<Reply>, mpsc::Sender<()>) {
+    assert!(is_granted(&acquire(node, "a", 1, 600_000)));
     let (arrived, arrival) = mpsc::channel();
-    let (_resume, resumed) = mpsc::channel::<()>();
+    let (resume, resumed) = mpsc::channel::<()>();
     relay.before_next("Txn", move || {
         arrived.send(()).unwrap();
         resumed.recv().unwrap_err();
     });
+
+    // With a description, the extension needs no read first.
     let mut request = extension("a", 1, 600_000);
     request.deadline = from_now(200_000);
     request.description = Some(Description::new("web-3"));
-    let mut hung = Arc::clone(&node).extend(request);
+    let mut hung = Arc::clone(node).extend(request);
     assert!((&mut hung).now_or_never().is_none());
     arrival.recv_timeout(LIMIT).unwrap();
+    (hung, resume)
+}
+
+#[test]
+fn hung_extension_is_sent_again_and_lets_the_release_through() {
+    let server = start_unsynced(1);
+    let relay = Relay::to(server.member(0).address());
+    let node = asking_at(&[&relay.address]);
+    let (hung, _resume) = hang_extension(&node, &relay);
 
     eventually("the release is confirmed", || release(&node, "a", 1).is_ok());
 
-    assert_eq!(block_on(hung).unwrap_err().effect, Effect::Unknown);
+    assert!(is_granted(&block_on(hung)));
     assert!(!look(&node, "a").held);
+}
+
+#[test]
+fn query_overtakes_an_extension_but_not_a_release() {
+    let server = start_unsynced(1);
+    let relay = Relay::to(server.member(0).address());
+    // With this timeout, the extension is not sent again before the test ends.
+    let node = start(EtcdConfig::new([&relay.address]).unwrap().connect_timeout(2 * LIMIT));
+    let (mut hung, resume) = hang_extension(&node, &relay);
+
+    assert!(look(&node, "a").held);
+    assert!((&mut hung).now_or_never().is_none(), "the query has waited for the extension");
+
+    let mut release = Arc::clone(&node).release(ReleaseRequest::new(name("a"), owner(1), None));
+    let mut query = Arc::clone(&node).inspect(name("a"));
+    assert!((&mut release).now_or_never().is_none());
+    assert!((&mut query).now_or_never().is_none());
+    // This gives the query the time to overtake.
+    lock_once(&node, "b", 1);
+    drop(resume);
+
+    assert!(!block_on(query).unwrap().held);
 }
 
 impl Fixture {

@@ -66,9 +66,37 @@ fn applied_extension_with_an_error_reply_keeps_the_lock() {
         relay.answers_once(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true });
     assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
     stop.wait();
+    let first = lease_of(&ensemble, "redlock:b");
     assert!(is_granted(&extend(&node, "b", 1, 60_000)));
+    let second = lease_of(&ensemble, "redlock:b");
     assert!(release(&node, "b", 1).unwrap().was_held);
-    assert_no_lease_is_left(&ensemble);
+
+    // A hedged request for a lease can leave an empty one behind, which expires by itself.
+    eventually("the leases of the lock are revoked", || {
+        !ensemble.leases().unwrap().iter().any(|lease| [first, second].contains(lease))
+    });
+}
+
+#[test]
+fn failed_revoke_is_not_repeated_while_the_lock_is_held() {
+    const EXTENSIONS: usize = 8;
+
+    let ensemble = start_unsynced(1);
+    let relay = Relay::to(ensemble.member(0).address());
+    let node = asking_at(&[&relay.address]);
+    relay.answers(Some(Answer {
+        to: "LeaseRevoke",
+        error: "etcdserver: too many requests",
+        carried_out: false,
+    }));
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+
+    for count in 1..=EXTENSIONS {
+        assert!(is_granted(&extend(&node, "a", 1, 60_000)));
+        eventually("the emptied lease is revoked", || relay.given() >= count);
+    }
+
+    assert_eq!(relay.calls("LeaseRevoke"), EXTENSIONS);
 }
 
 #[test]
