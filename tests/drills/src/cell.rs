@@ -61,6 +61,11 @@ pub(crate) enum Event {
     FailoverRelease,
     /// The clients list all members of ZooKeeper. They use one follower, which gets SIGSTOP.
     MemberFrozen,
+    /// The leader of etcd gets SIGKILL, and the election takes as long as it does by default.
+    /// Several renewals fall into that time.
+    ElectionKilled,
+    /// The same with SIGSTOP.
+    ElectionFrozen,
     /// Many jobs start together, and each server accepts connections from half of them. etcd has no
     /// such limit.
     Crowd,
@@ -87,6 +92,13 @@ pub(crate) struct Cell {
     pub(crate) layout: Layout,
     pub(crate) event: Event,
     pub(crate) has_tls: bool,
+}
+
+/// The leaders whose stop margin is larger than the default.
+pub(crate) struct CautiousLeaders {
+    pub(crate) count: usize,
+    pub(crate) ttl: Duration,
+    pub(crate) margin: Duration,
 }
 
 fn name_of(layout: Layout) -> &'static str {
@@ -126,7 +138,16 @@ fn cells_of(layout: Layout) -> impl Iterator<Item = Cell> {
         Layout::Cluster => &[ReplicaVanishes, ReplicaDistant, Failover, FailoverRelease, SlowDisk, Emptied],
         Layout::ThreeMemcached => &[Emptied],
         Layout::OneMemcached | Layout::Directory => &[],
-        Layout::Etcd => &[ReplicaVanishes, Failover, FailoverRelease, StalledDisk, SlowDisk, Emptied],
+        Layout::Etcd => &[
+            ReplicaVanishes,
+            Failover,
+            FailoverRelease,
+            ElectionKilled,
+            ElectionFrozen,
+            StalledDisk,
+            SlowDisk,
+            Emptied,
+        ],
         Layout::ZooKeeper => &[
             ReplicaVanishes,
             MemberFrozen,
@@ -165,6 +186,8 @@ impl Event {
             Self::FailoverDistant => "failover-distant",
             Self::FailoverRelease => "failover-release",
             Self::MemberFrozen => "member-frozen",
+            Self::ElectionKilled => "election-killed",
+            Self::ElectionFrozen => "election-frozen",
             Self::Crowd => "crowd",
             Self::Created => "created",
             Self::StalledDisk => "stalled-disk",
@@ -197,6 +220,10 @@ impl Event {
             Self::Outage => Some(Duration::from_secs(22)),
             _ => None,
         }
+    }
+
+    pub(crate) fn is_election(self) -> bool {
+        matches!(self, Self::ElectionKilled | Self::ElectionFrozen)
     }
 
     pub(crate) fn slows_disk(self) -> bool {
@@ -366,6 +393,20 @@ impl Cell {
         // With the default, a slow disk stops most leaders of every release. That would hide a
         // difference.
         Duration::from_secs(if self.event.slows_each_flush() { 20 } else { 10 })
+    }
+
+    pub(crate) fn cautious_leaders(self) -> CautiousLeaders {
+        if self.event.is_election() {
+            // The manual advises these settings for etcd.
+            return CautiousLeaders {
+                count: 24,
+                ttl: Duration::from_secs(20),
+                margin: Duration::from_millis(7_500),
+            };
+        }
+
+        // Half of the TTL is the largest margin that the manual allows.
+        CautiousLeaders { count: 4, ttl: Duration::from_secs(6), margin: Duration::from_secs(3) }
     }
 
     /// The TTL of the long lock, and `maxExpiration`.

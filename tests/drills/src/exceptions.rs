@@ -108,6 +108,21 @@ mod tests {
     }
 
     #[test]
+    fn election_cells_use_the_advised_settings() {
+        let name = "etcd/election-killed";
+        let cell = Cell::named(name);
+        let cautious = cell.cautious_leaders();
+
+        let advice = format!(
+            "use a TTL of {} s with the default `stop_margin`, or {} s with a margin of up to {} s",
+            cell.leader_ttl().as_secs(),
+            cautious.ttl.as_secs(),
+            cautious.margin.as_secs_f64()
+        );
+        assert_documented(name, "docs/elections.md", &advice);
+    }
+
+    #[test]
     fn unsafe_cells_stand_in_the_guarantees() {
         for (cell, quote) in UNSAFE_CELLS {
             assert_documented(cell, "docs/guarantees.md", quote);

@@ -116,7 +116,11 @@ impl Client {
         cell: Cell,
         site: &dyn Testbed,
     ) -> Result<Self> {
+        let cautious = cell.cautious_leaders();
         let mut command = player.command(role, cell, site);
+        command.env("CAUTIOUS_LEADERS", cautious.count.to_string());
+        command.env("CAUTIOUS_TTL_MS", cautious.ttl.as_millis().to_string());
+        command.env("CAUTIOUS_MARGIN_MS", cautious.margin.as_millis().to_string());
         command.env("SHARDS", cell.shards().to_string());
         command.env("RUNNING_CLIENTS", cell.running_clients().to_string());
         command.env("SHORT_LOCKS", cell.short_locks().to_string());

@@ -39,6 +39,7 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         Figure::GrantsResume => cell.advised_timeout().map(|timeout| timeout.as_secs_f64()),
         // The margin of a cautious leader leaves less than a second for a renewal.
         Figure::CautiousStopped if serves_throughout(cell) => Some(0.0),
+        Figure::CautiousStopped if cell.event.is_election() => Some(0.0),
         // Only a running client knows that an empty ensemble has had locks, and waits for their
         // end.
         Figure::Lag if cell.event == Event::Emptied && cell.layout.is_ensemble() => {
@@ -92,7 +93,8 @@ fn serves_throughout(cell: Cell) -> bool {
         // The clients of an ensemble send their requests to that follower.
         ReplicaVanishes => !cell.layout.is_ensemble(),
         Killed | Frozen | Restarted | Network(Fault::PowerLoss) => cell.layout.is_fleet(),
-        Gateway | Failover | FailoverDistant | FailoverRelease | MemberFrozen | Crowd | Created
-        | StalledDisk | SlowDisk | SlowDiskDefaults | Emptied | ShorterOutage | Outage | Network(_) => false,
+        Gateway | Failover | FailoverDistant | FailoverRelease | MemberFrozen | ElectionKilled
+        | ElectionFrozen | Crowd | Created | StalledDisk | SlowDisk | SlowDiskDefaults | Emptied
+        | ShorterOutage | Outage | Network(_) => false,
     }
 }

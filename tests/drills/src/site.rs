@@ -99,7 +99,7 @@ impl Site {
         let index = target(&self.servers, self.cell.event)?;
         let member = self.servers.members()[index];
         match self.cell.event {
-            Event::Killed => member.kill(),
+            Event::Killed | Event::ElectionKilled => member.kill(),
             Event::Failover | Event::FailoverRelease => terminate(member)?,
             _ => member.pause()?,
         }
@@ -171,6 +171,7 @@ fn options(cell: Cell) -> Options {
         has_cluster_replica: !hits_all_members,
         is_steady: hits_all_members,
         flushes_writes: event.slows_disk(),
+        has_default_elections: event.is_election(),
         connection_limit: (event == Event::Crowd).then_some(CONNECTION_LIMIT),
         longest_session: zookeeper::longest_session(cell),
         ..Options::default()

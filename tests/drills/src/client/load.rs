@@ -11,9 +11,6 @@ use crate::holders::Holders;
 use crate::journal::Journal;
 
 const LEADERS: u32 = 12;
-/// A *cautious* leader has the largest stop margin that the manual advises: half of this TTL.
-const CAUTIOUS_TTL: Duration = Duration::from_secs(6);
-const CAUTIOUS_LEADERS: usize = 4;
 /// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each
 /// client.
 const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
@@ -33,6 +30,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Settings {
     /// The number of shards over which the free locks are spread.
     pub(crate) shards: usize,
+    /// The number of *cautious* leaders, whose stop margin is larger than the default.
+    pub(crate) cautious_leaders: usize,
+    pub(crate) cautious_ttl: Duration,
+    pub(crate) cautious_margin: Duration,
     pub(crate) short_locks: u32,
     pub(crate) short_ttl: Duration,
     /// The time between two calls for free locks.
@@ -86,11 +87,12 @@ impl Load {
 
     /// Starts the cautious leaders. Each of these clients gets at least one.
     pub(crate) async fn lead_cautiously(&self, clients: &[Locks]) -> Result<()> {
-        let count = u32::try_from(clients.len().max(CAUTIOUS_LEADERS))?;
-        let mut pace = interval(spacing(CAUTIOUS_TTL, count));
+        let Settings { cautious_leaders, cautious_ttl, cautious_margin, .. } = self.settings;
+        let count = u32::try_from(clients.len().max(cautious_leaders))?;
+        let mut pace = interval(spacing(cautious_ttl, count));
         for (name, locks) in names("cautious", count).zip(clients.iter().cycle()) {
             pace.tick().await;
-            let election = locks.election(&name).ttl(CAUTIOUS_TTL).stop_margin(CAUTIOUS_TTL / 2);
+            let election = locks.election(&name).ttl(cautious_ttl).stop_margin(cautious_margin);
             self.lead_one(election, name, "cautious-stopped").await?;
         }
         Ok(())

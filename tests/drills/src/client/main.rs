@@ -138,6 +138,9 @@ async fn stand_by(builder: LocksBuilder) -> Result<()> {
 fn settings() -> Result<Settings> {
     Ok(Settings {
         shards: variable("SHARDS")?,
+        cautious_leaders: variable("CAUTIOUS_LEADERS")?,
+        cautious_ttl: Duration::from_millis(variable("CAUTIOUS_TTL_MS")?),
+        cautious_margin: Duration::from_millis(variable("CAUTIOUS_MARGIN_MS")?),
         short_locks: variable("SHORT_LOCKS")?,
         short_ttl: Duration::from_millis(variable("SHORT_TTL_MS")?),
         call_interval: Duration::from_millis(variable("CALL_INTERVAL_MS")?),

@@ -28,6 +28,8 @@ pub struct Options {
     /// Whether each write is flushed before its reply. A disk that other tests keep busy can then
     /// outlast a TTL.
     pub flushes_writes: bool,
+    /// Whether etcd holds its elections as version 3.5 does by default. They then take 1 to 2 s.
+    pub has_default_elections: bool,
     /// The number of connections that each member accepts from clients. etcd has no such setting.
     pub connection_limit: Option<usize>,
     /// ZooKeeper's `maxSessionTimeout`.
@@ -41,6 +43,7 @@ impl Default for Options {
             has_cluster_replica: false,
             is_steady: true,
             flushes_writes: false,
+            has_default_elections: false,
             connection_limit: None,
             longest_session: Duration::from_secs(60),
         }
@@ -99,13 +102,20 @@ impl Options {
     }
 
     fn start_etcd(self) -> Result<EtcdEnsemble> {
-        let arguments: &[&str] = if self.flushes_writes {
-            // A flush delays heartbeats. These are the defaults of etcd, which the fixture halves.
-            &["--heartbeat-interval=100", "--election-timeout=1000"]
-        } else {
-            &["--unsafe-no-fsync"]
-        };
-        Ok(EtcdEnsemble::options().args(arguments.iter().copied()).start(self.ensemble_size)?)
+        let mut options = EtcdEnsemble::options();
+        if !self.flushes_writes {
+            options = options.args(["--unsafe-no-fsync"]);
+        }
+        if self.has_default_elections {
+            options = options.args(["--pre-vote"]);
+        }
+
+        // The fixture halves these defaults of etcd, which is too short if a flush delays
+        // heartbeats.
+        if self.has_default_elections || self.flushes_writes {
+            options = options.args(["--heartbeat-interval=100", "--election-timeout=1000"]);
+        }
+        Ok(options.start(self.ensemble_size)?)
     }
 
     fn start_zookeeper(self) -> Result<ZooKeeperEnsemble> {
