@@ -127,8 +127,9 @@ async fn run_all(store: &Store, cells: Vec<Arc<Cell>>) -> Vec<Arc<Cell>> {
                 break;
             }
         }
-        tokio::spawn(script::run(Arc::clone(cell)))
+        Arc::clone(cell)
     });
-    paced.buffer_unordered(MAX_RUNNING_CELLS).for_each(async |result| result.unwrap()).await;
+    let running = paced.map(|cell| tokio::spawn(script::run(cell)));
+    running.buffer_unordered(MAX_RUNNING_CELLS).for_each(async |result| result.unwrap()).await;
     cells
 }
