@@ -236,7 +236,7 @@ impl Lock {
     ///
     /// The delay also applies if [`run`](Lock::run) cancels its work because the lock is lost. The
     /// keys are then left to expire, so others wait for the remaining validity and the delay. The
-    /// same applies to any lock with a delay that the cancelled work holds itself. Work that
+    /// same applies to any guard or `run` with a delay inside the cancelled work. Work that
     /// returns releases the lock immediately, and so does a guard or future that you drop, even
     /// after a loss. If such work may still take effect, call [`let_expire`](LockGuard::let_expire)
     /// instead.

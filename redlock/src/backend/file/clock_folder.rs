@@ -13,6 +13,7 @@
 //! to 0.2.0 do not write a stamp, so an unstamped folder may belong to the current boot, and is
 //! kept.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, OFlags, flock, renameat};
@@ -73,15 +74,10 @@ impl Folders {
         let name = self.new_name.as_ref().unwrap_or(&self.own);
         let (mut own, _) = root.make_folder(&self.own)?;
 
-        // Record the offsets before the folder can lose a name that implies them.
-        if let Some(offsets) = machine.offsets()
-            && implied_offsets(name).is_none()
-            && !own.has(OFFSETS)?
-        {
-            own.replace(OFFSETS, offsets.as_bytes(), false)?;
-        }
-
-        if *name != self.own {
+        // Record the offsets before the folder can lose a name that implies them. If that fails, as
+        // on a full file system, the folder keeps its name and is still usable.
+        let is_recorded = implied_offsets(name).is_some() || record_offsets(&own, machine).is_ok();
+        if is_recorded && *name != self.own {
             renameat(root, &self.own, root, name).map_err(cannot("rename", &own.path))?;
             own.path = root.path.join(name);
         }
@@ -96,6 +92,25 @@ impl Folders {
     }
 }
 
+fn record_offsets(folder: &Folder, machine: &Machine) -> Result<()> {
+    match machine.offsets() {
+        Some(offsets) if !folder.has(OFFSETS)? => folder.replace(OFFSETS, offsets.as_bytes(), false),
+        _ => Ok(()),
+    }
+}
+
+/// Shows others that the recorded offsets are those of the folder's current users, for as long as
+/// the returned file is open.
+pub(super) fn confirm_offsets(folder: &Folder, machine: &Machine) -> Result<Option<File>> {
+    if machine.offsets().is_none() {
+        return Ok(None);
+    }
+    let Some(file) = folder.open(OFFSETS, OFlags::RDONLY)? else { return Ok(None) };
+
+    flock(&file, FlockOperation::LockShared).map_err(cannot("lock", &folder.path.join(OFFSETS)))?;
+    Ok(Some(file))
+}
+
 /// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The
 /// caller must have locked the whole directory.
 pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
@@ -107,7 +122,8 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
             continue;
         }
 
-        if is_in_use(root, &name)? {
+        // Every process that uses a folder holds a shared lock on this file.
+        if is_locked(root, &name, "alive")? {
             used.push(name);
         } else {
             unused.push(name);
@@ -117,7 +133,7 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
     let name = PathBuf::from(machine.folder());
     let found = match used.as_slice() {
         [] => find_unused(root, &unused, machine)?,
-        [only] if has_our_clock(root, only, machine, file_system.has_own_locks())? => Some(only.clone()),
+        [only] if is_used_with_our_clock(root, only, machine, file_system)? => Some(only.clone()),
         [other, ..] => return Err(foreign(&root.path, other)),
     };
     unused.retain(|path| Some(path) != found.as_ref());
@@ -135,7 +151,7 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
 /// Finds an unused folder of our clock, which may have locks that were left to expire.
 fn find_unused(root: &Folder, unused: &[PathBuf], machine: &Machine) -> Result<Option<PathBuf>> {
     for folder in unused {
-        if has_our_clock(root, folder, machine, false)? {
+        if machine.shares_boot(folder) && has_our_clock(folder, read_offsets(root, folder)?, machine) {
             return Ok(Some(folder.clone()));
         }
     }
@@ -143,19 +159,32 @@ fn find_unused(root: &Folder, unused: &[PathBuf], machine: &Machine) -> Result<O
     Ok(None)
 }
 
-/// Whether the times in this folder come from our clock.
-///
-/// A container may have its own boot id and still share the kernel's clock. `is_on_our_kernel` says
-/// that we can see another process's lock on the folder, in a file system whose locks are local.
-fn has_our_clock(root: &Folder, folder: &Path, machine: &Machine, is_on_our_kernel: bool) -> Result<bool> {
-    if !is_on_our_kernel && !machine.shares_boot(folder) {
+/// Whether the processes that use this folder have the same clock as this one.
+fn is_used_with_our_clock(
+    root: &Folder,
+    folder: &Path,
+    machine: &Machine,
+    file_system: FileSystem,
+) -> Result<bool> {
+    // A container may have its own boot id and still share the kernel's clock. If this file
+    // system's locks are local, a process whose lock we can see runs on our kernel, so only the
+    // time namespace can differ.
+    if !machine.shares_boot(folder) && !file_system.has_own_locks() {
         return Ok(false);
     }
 
-    // Prefer the offsets, because the kernel reuses the ids of namespaces that have ended.
-    match (machine.offsets(), read_offsets(root, folder)?) {
-        (Some(ours), Some(theirs)) => Ok(ours.as_bytes() == theirs),
-        _ => Ok(machine.shares_time_namespace(folder)),
+    // A client up to 0.2.9 ignores the record, which may be left from an earlier namespace.
+    let is_confirmed = implied_offsets(folder).is_some() || is_locked(root, folder, OFFSETS)?;
+    let offsets = if is_confirmed { read_offsets(root, folder)? } else { None };
+    Ok(has_our_clock(folder, offsets, machine))
+}
+
+/// Compares a folder of our kernel with our clock. The offsets take precedence, because the kernel
+/// reuses the ids of namespaces that have ended.
+fn has_our_clock(folder: &Path, offsets: Option<Vec<u8>>, machine: &Machine) -> bool {
+    match (machine.offsets(), offsets) {
+        (Some(ours), Some(theirs)) => ours.as_bytes() == theirs,
+        _ => machine.shares_time_namespace(folder),
     }
 }
 
@@ -183,17 +212,15 @@ fn classify(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
     }
 }
 
-/// Whether any process is using this folder.
-fn is_in_use(root: &Folder, name: &Path) -> Result<bool> {
+/// Whether any process holds a lock on a file in this folder.
+fn is_locked(root: &Folder, name: &Path, file_name: &str) -> Result<bool> {
     let Some(folder) = root.folder(name)? else { return Ok(false) };
-    // A folder without an `alive` file has never been used.
-    let Some(alive) = folder.open("alive", OFlags::RDWR)? else { return Ok(false) };
+    let Some(file) = folder.open(file_name, OFlags::RDWR)? else { return Ok(false) };
 
-    // Every process that uses the folder holds a shared lock on `alive`.
-    match flock(&alive, FlockOperation::NonBlockingLockExclusive) {
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(false),
         Err(Errno::WOULDBLOCK) => Ok(true),
-        Err(errno) => Err(cannot("lock", &folder.path.join("alive"))(errno)),
+        Err(errno) => Err(cannot("lock", &folder.path.join(file_name))(errno)),
     }
 }
 
@@ -251,6 +278,8 @@ mod tests {
         assert!(record.exists());
     }
 
+    const HOST: u64 = 0xEFFF_FFFA;
+
     fn in_namespace(root: &TempDir, namespace: u64, offset: u64) -> OpenDirectory {
         open_as(root, &Machine::with_offset(namespace, offset), Access::Write).unwrap()
     }
@@ -261,7 +290,6 @@ mod tests {
 
     #[test]
     fn namespaces_with_equal_offsets_share_their_locks() {
-        const HOST: u64 = 0xEFFF_FFFA;
         let root = TempDir::new().unwrap();
         add_record(&in_namespace(&root, HOST, 0));
 
@@ -284,6 +312,31 @@ mod tests {
             drop(user);
             assert!(!has_record(&in_namespace(&root, 7, second)));
         }
+    }
+
+    #[test]
+    #[cfg(feature = "testing")]
+    fn record_says_nothing_about_a_released_client() {
+        let root = TempDir::new().unwrap();
+        drop(in_namespace(&root, 7, 0));
+
+        // This client may be in a later namespace with the same id, and with any offset.
+        let user = open_as(&root, &Machine::new("A".to_owned(), 7), Access::Write).unwrap();
+        let file_system = FileSystem::of(&user.root, root.path()).unwrap();
+        assert!(find(&user.root, &Machine::with_offset(8, 0), file_system).is_err());
+    }
+
+    #[test]
+    fn folder_is_usable_if_its_offsets_cannot_be_written() {
+        let root = TempDir::new().unwrap();
+        let record = add_record(&in_namespace(&root, HOST, 0));
+
+        // Nested too deeply to be removed, this takes the place of the temporary file.
+        let obstacle = record.parent().unwrap().with_file_name("offsets.new");
+        fs::create_dir_all(obstacle.join("a/".repeat(20))).unwrap();
+
+        assert!(has_record(&in_namespace(&root, 7, 0)));
+        assert!(record.exists(), "the folder keeps the name that implies its offsets");
     }
 
     /// A released client knows no offsets, and looks for the name of its own namespace.

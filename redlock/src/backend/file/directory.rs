@@ -87,6 +87,8 @@ pub(super) struct OpenDirectory {
     pub(super) added: AtomicU64,
     /// The `alive` file, on which we hold a shared lock while the directory is open.
     alive: File,
+    /// The `offsets` file, if there is one. We hold a shared lock on it too.
+    _offsets: Option<File>,
 }
 
 impl OpenDirectory {
@@ -139,6 +141,7 @@ impl OpenDirectory {
         // This lock shows processes with another clock that the folder is in use.
         let alive = folder.lock_file("alive")?;
         flock(&alive, FlockOperation::LockShared).map_err(cannot("lock", &folder.path.join("alive")))?;
+        let offsets = clock_folder::confirm_offsets(&folder, &machine)?;
 
         let mark = read_number(&root, "mark")?;
         if is_empty || !folder.has("floor")? {
@@ -155,6 +158,7 @@ impl OpenDirectory {
             made: AtomicU64::new(0),
             added: AtomicU64::new(0),
             alive,
+            _offsets: offsets,
         };
         if access == Access::Write {
             directory.clear_new();
