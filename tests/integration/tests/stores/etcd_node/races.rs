@@ -59,7 +59,17 @@ fn hang_extension(node: &Arc<EtcdNode>, relay: &Relay) -> (NodeFuture<Reply>, mp
 }
 
 #[test]
-fn hung_extension_is_sent_again_and_lets_the_release_through() {
+fn hung_extension_is_sent_again() {
+    let server = start_unsynced(1);
+    let relay = Relay::to(server.member(0).address());
+    let node = asking_at(&[&relay.address]);
+    let (hung, _resume) = hang_extension(&node, &relay);
+
+    assert!(is_granted(&block_on(hung)));
+}
+
+#[test]
+fn release_does_not_wait_for_the_long_timeout_of_a_hung_extension() {
     let server = start_unsynced(1);
     let relay = Relay::to(server.member(0).address());
     let node = asking_at(&[&relay.address]);
@@ -67,8 +77,33 @@ fn hung_extension_is_sent_again_and_lets_the_release_through() {
 
     eventually("the release is confirmed", || release(&node, "a", 1).is_ok());
 
-    assert!(is_granted(&block_on(hung)));
+    assert_eq!(block_on(hung).unwrap_err().effect, Effect::Unknown);
     assert!(!look(&node, "a").held);
+}
+
+#[test]
+fn query_follows_a_lock_that_moves_to_another_lease() {
+    let server = start_unsynced(1);
+    let relay = Relay::to(server.member(0).address());
+    let holder = asking_at(&[&server.member(0).address()]);
+    assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
+    let first = lease_of(&server, "redlock:a");
+
+    let (arrived, arrival) = mpsc::channel();
+    let (resume, resumed) = mpsc::channel::<()>();
+    relay.before_next("LeaseTimeToLive", move || {
+        arrived.send(()).unwrap();
+        resumed.recv().unwrap_err();
+    });
+    let mut query = asking_at(&[&relay.address]).inspect(name("a"));
+    assert!((&mut query).now_or_never().is_none());
+    arrival.recv_timeout(LIMIT).unwrap();
+
+    assert!(is_granted(&extend(&holder, "a", 1, 600_000)));
+    eventually("the first lease is revoked", || !server.leases().unwrap().contains(&first));
+    drop(resume);
+
+    assert!(block_on(query).unwrap().remaining > Some(Duration::from_secs(300)));
 }
 
 #[test]

@@ -77,6 +77,23 @@ fn applied_extension_with_an_error_reply_keeps_the_lock() {
     });
 }
 
+/// A late copy of the acquire could otherwise create the lock again.
+#[test]
+fn failed_revoke_is_repeated_after_the_release() {
+    let ensemble = start_unsynced(1);
+    let relay = Relay::to(ensemble.member(0).address());
+    let node = asking_at(&[&relay.address]);
+    assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
+    let lease = lease_of(&ensemble, "redlock:a");
+
+    let error = "etcdserver: too many requests";
+    let refusal = relay.answers_once(Answer { to: "LeaseRevoke", error, carried_out: false });
+    assert!(release(&node, "a", 1).unwrap().was_held);
+    refusal.wait();
+
+    eventually("the lease is revoked", || !ensemble.leases().unwrap().contains(&lease));
+}
+
 #[test]
 fn failed_revoke_is_not_repeated_while_the_lock_is_held() {
     const EXTENSIONS: usize = 8;
