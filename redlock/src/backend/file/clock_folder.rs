@@ -15,6 +15,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::fs::{FlockOperation, OFlags, flock, renameat};
 use rustix::io::Errno;
@@ -55,6 +56,10 @@ const STAMP: &str = "boot";
 /// The name of the file with the offsets of the folder's clock.
 const OFFSETS: &str = "offsets";
 
+/// The pauses before a folder that seems to have another clock is examined again.
+const EXIT_PAUSES: [Duration; 3] =
+    [Duration::from_millis(1), Duration::from_millis(10), Duration::from_millis(100)];
+
 impl Folders {
     /// Removes the folders of other clocks, and then opens our own folder, creating and stamping it
     /// as needed.
@@ -92,17 +97,34 @@ impl Folders {
     }
 }
 
+/// Writes our offsets, unless they are recorded already. A different record was left by an earlier
+/// namespace with our id, whose folder a client up to 0.2.9 has taken over.
 fn record_offsets(folder: &Folder, machine: &Machine) -> Result<()> {
-    match machine.offsets() {
-        Some(offsets) if !folder.has(OFFSETS)? => folder.replace(OFFSETS, offsets.as_bytes(), false),
-        _ => Ok(()),
+    let Some(offsets) = machine.offsets() else { return Ok(()) };
+    if has_our_offsets(folder, machine)? {
+        return Ok(());
+    }
+
+    folder.replace(OFFSETS, offsets.as_bytes(), false)
+}
+
+fn has_our_offsets(folder: &Folder, machine: &Machine) -> Result<bool> {
+    let Some(ours) = machine.offsets() else { return Ok(false) };
+    Ok(unless_denied(folder.read(OFFSETS))?.is_some_and(|recorded| recorded == ours.as_bytes()))
+}
+
+/// Treats a record that we may not read as missing. The folder's name then decides.
+fn unless_denied<T: Default>(result: Result<T>) -> Result<T> {
+    match result {
+        Err(failure) if failure.kind == NodeErrorKind::Denied => Ok(T::default()),
+        other => other,
     }
 }
 
 /// Shows others that the recorded offsets are those of the folder's current users, for as long as
 /// the returned file is open.
 pub(super) fn confirm_offsets(folder: &Folder, machine: &Machine) -> Result<Option<File>> {
-    if machine.offsets().is_none() {
+    if !has_our_offsets(folder, machine)? {
         return Ok(None);
     }
     let Some(file) = folder.open(OFFSETS, OFlags::RDONLY)? else { return Ok(None) };
@@ -114,6 +136,19 @@ pub(super) fn confirm_offsets(folder: &Folder, machine: &Machine) -> Result<Opti
 /// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The
 /// caller must have locked the whole directory.
 pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
+    // A process that exits drops its two locks one after the other. In between, its folder can look
+    // as if a client with unknown offsets used it.
+    for pause in EXIT_PAUSES {
+        match find_now(root, machine, file_system) {
+            Err(failure) if failure.kind == NodeErrorKind::Foreign => std::thread::sleep(pause),
+            result => return result,
+        }
+    }
+
+    find_now(root, machine, file_system)
+}
+
+fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
     let mut used = Vec::new();
     let mut unused = Vec::new();
     for name in root.names()?.into_iter().map(PathBuf::from) {
@@ -123,7 +158,7 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
         }
 
         // Every process that uses a folder holds a shared lock on this file.
-        if is_locked(root, &name, "alive")? {
+        if is_locked(root, &name, "alive", OFlags::RDWR)? {
             used.push(name);
         } else {
             unused.push(name);
@@ -174,7 +209,8 @@ fn is_used_with_our_clock(
     }
 
     // A client up to 0.2.9 ignores the record, which may be left from an earlier namespace.
-    let is_confirmed = implied_offsets(folder).is_some() || is_locked(root, folder, OFFSETS)?;
+    let is_confirmed =
+        implied_offsets(folder).is_some() || unless_denied(is_locked(root, folder, OFFSETS, OFlags::RDONLY))?;
     let offsets = if is_confirmed { read_offsets(root, folder)? } else { None };
     Ok(has_our_clock(folder, offsets, machine))
 }
@@ -194,7 +230,7 @@ fn read_offsets(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
     }
 
     let Some(folder) = root.folder(name)? else { return Ok(None) };
-    folder.read(OFFSETS)
+    unless_denied(folder.read(OFFSETS))
 }
 
 fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
@@ -213,9 +249,9 @@ fn classify(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
 }
 
 /// Whether any process holds a lock on a file in this folder.
-fn is_locked(root: &Folder, name: &Path, file_name: &str) -> Result<bool> {
+fn is_locked(root: &Folder, name: &Path, file_name: &str, access: OFlags) -> Result<bool> {
     let Some(folder) = root.folder(name)? else { return Ok(false) };
-    let Some(file) = folder.open(file_name, OFlags::RDWR)? else { return Ok(false) };
+    let Some(file) = folder.open(file_name, access)? else { return Ok(false) };
 
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(false),
@@ -324,6 +360,11 @@ mod tests {
         let user = open_as(&root, &Machine::new("A".to_owned(), 7), Access::Write).unwrap();
         let file_system = FileSystem::of(&user.root, root.path()).unwrap();
         assert!(find(&user.root, &Machine::with_offset(8, 0), file_system).is_err());
+
+        // A current client of that later namespace corrects the record.
+        let _shifted = in_namespace(&root, 7, 60);
+        assert!(find(&user.root, &Machine::with_offset(8, 0), file_system).is_err());
+        assert!(find(&user.root, &Machine::with_offset(7, 60), file_system).is_ok());
     }
 
     #[test]
