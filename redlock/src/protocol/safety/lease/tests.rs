@@ -84,6 +84,36 @@ fn work_that_is_cut_short_keeps_its_keys_only_for_a_takeover_delay() {
 }
 
 #[test]
+fn keys_stay_for_the_takeover_delay_and_the_surplus() {
+    let lease = granted(Terms { takeover_delay: 3 * SECOND, surplus: 2 * SECOND, ..PLAIN }, true, 0);
+    assert_eq!(lease.on_nodes(PLAIN.ttl, at(0)).get(), PLAIN.ttl.get() + 5 * SECOND);
+}
+
+#[test]
+fn ending_of_a_hold_does_not_pass_to_the_next_one() {
+    let first = Terms { surplus: SECOND, ..PLAIN };
+    let next = Event::Begin(Terms { takeover_delay: SECOND, ..PLAIN });
+    let handoff = [Event::Deliver, Event::CutShort, Event::Offer { hold: 0 }, next, Event::Deliver];
+
+    assert!(!releases(first, &handoff));
+    assert!(releases(first, &[&handoff[..], &[Event::Drop]].concat()));
+}
+
+#[test]
+#[cfg(feature = "testing")]
+fn switch_for_revocations_affects_no_other_loss() {
+    for (reason, is_released) in [(LostReason::Revoked, true), (LostReason::Missing, false)] {
+        let mut lease = granted(PLAIN, true, 0);
+        lease.session.protections = Protections::without("revoke_keeps_out").unwrap();
+
+        for event in [Event::Deliver, Event::Lose(reason)] {
+            let _ = lease.step(event, at(0));
+        }
+        assert_eq!(lease.session().is_closing(), is_released, "{reason:?}");
+    }
+}
+
+#[test]
 fn no_event_releases_keys_left_to_expire() {
     let lose = Event::Lose(LostReason::Missing);
     for before in [Event::Tick, Event::Lose(LostReason::Revoked)] {
