@@ -8,14 +8,22 @@
 //! Some joins and sets are filled with a loop or `extend`, because `collect` compiles more code for
 //! each type. For a `BTreeSet`, that includes a sort.
 
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, MaybeDone};
 
 /// Hides the type of a future, so that its body is compiled once, and not by each caller.
 pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
     Box::pin(future)
+}
+
+/// Makes a boxed future `Sync`, for the public futures that have to be. The mutex is never locked.
+pub(crate) fn shareable<T>(future: BoxFuture<'_, T>) -> impl Future<Output = T> + Sync {
+    let mut future = Mutex::new(future);
+    poll_fn(move |context| future.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(context))
 }
 
 /// As [`boxed`], without the allocation, for the path of a free lock. Callers still compile the
@@ -45,55 +53,73 @@ impl<F: Future> Future for Precompiled<F> {
 pub(crate) fn join_all<'a, T: Send + 'a>(
     futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
 ) -> BoxFuture<'a, Vec<T>> {
-    join_until(box_each(futures), |_| false)
+    join_until_final(box_each(futures, |_| false))
 }
 
 /// As [`join_all`], but the first error drops the other futures.
 pub(crate) fn try_join_all<'a, T: Send + 'a, E: Send + 'a>(
     futures: impl IntoIterator<Item: Future<Output = Result<T, E>> + Send + 'a>,
 ) -> BoxFuture<'a, Result<Vec<T>, E>> {
-    let results = join_until(box_each(futures), Result::is_err);
+    let results = join_until_final(box_each(futures, Result::is_err));
     Box::pin(async move { results.await.into_iter().collect() })
+}
+
+/// One future of a join. It keeps its output, so that the scheduler need not know the type.
+struct Joined<'a, T> {
+    future: MaybeDone<BoxFuture<'a, T>>,
+    /// Whether an output ends the whole join.
+    is_final: fn(&T) -> bool,
+}
+
+/// A [`Joined`] of any type. It fails if its output is final.
+type Task<'a> = &'a mut (dyn Future<Output = Result<(), ()>> + Send + Unpin);
+
+impl<T> Future for Joined<'_, T> {
+    type Output = Result<(), ()>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        ready!(Pin::new(&mut self.future).poll(context));
+
+        match &self.future {
+            MaybeDone::Done(output) if (self.is_final)(output) => Poll::Ready(Err(())),
+            _ => Poll::Ready(Ok(())),
+        }
+    }
 }
 
 fn box_each<'a, T>(
     futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
-) -> Vec<BoxFuture<'a, T>> {
+    is_final: fn(&T) -> bool,
+) -> Vec<Joined<'a, T>> {
     let futures = futures.into_iter();
-    let mut boxes = Vec::with_capacity(futures.size_hint().0);
+    let mut all = Vec::with_capacity(futures.size_hint().0);
     for future in futures {
-        boxes.push(boxed(future));
+        all.push(Joined { future: MaybeDone::Future(boxed(future)), is_final });
     }
-    boxes
+    all
 }
 
-/// Returns the outputs so far, in order, once all are ready or one `is_final`.
-fn join_until<'a, T: Send + 'a>(
-    futures: Vec<BoxFuture<'a, T>>,
-    is_final: fn(&T) -> bool,
-) -> BoxFuture<'a, Vec<T>> {
+/// Returns the outputs so far, in order, once all are ready or one is final.
+fn join_until_final<'a, T: Send + 'a>(mut all: Vec<Joined<'a, T>>) -> BoxFuture<'a, Vec<T>> {
     Box::pin(async move {
-        let mut outputs: Vec<Option<T>> = futures.iter().map(|_| None).collect();
-        let mut tasks = Vec::with_capacity(futures.len());
-        for (future, output) in futures.into_iter().zip(&mut outputs) {
-            tasks.push(boxed(
-                async move { if is_final(output.insert(future.await)) { Err(()) } else { Ok(()) } },
-            ));
+        let mut tasks: Vec<Task<'_>> = Vec::with_capacity(all.len());
+        for joined in &mut all {
+            tasks.push(joined);
         }
         run_until_error(tasks).await;
 
-        // `flatten` and `collect` would compile to much more code.
-        let mut ready = Vec::with_capacity(outputs.len());
-        for output in &mut outputs {
-            if let Some(output) = output.take() {
-                ready.push(output);
+        // `filter_map` and `collect` would compile to much more code.
+        let mut outputs = Vec::with_capacity(all.len());
+        for joined in &mut all {
+            if let Some(output) = Pin::new(&mut joined.future).take_output() {
+                outputs.push(output);
             }
         }
-        ready
+        outputs
     })
 }
 
-fn run_until_error(tasks: Vec<BoxFuture<'_, Result<(), ()>>>) -> BoxFuture<'_, ()> {
+fn run_until_error(tasks: Vec<Task<'_>>) -> BoxFuture<'_, ()> {
     Box::pin(async move { drop(futures::future::try_join_all(tasks).await) })
 }
 

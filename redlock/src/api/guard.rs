@@ -11,7 +11,7 @@ use smallvec::{SmallVec, smallvec};
 use crate::api::cancel::is_cutting_short;
 use crate::api::error::AcquireError;
 use crate::api::lock::conflicts::warn_of_risk_margin;
-use crate::compact::{join_all, precompiled, try_join_all};
+use crate::compact::{join_all, precompiled, shareable, try_join_all};
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::engine::hold::lease_guard::LeaseGuard;
@@ -503,8 +503,7 @@ impl LockGuard {
 
             let releases =
                 self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
-            // Unlike our own `join_all`, this keeps the future `Sync`.
-            let results = futures::future::join_all(releases).await;
+            let results = shareable(join_all(releases)).await;
             combine_releases(results)
         })
     }

@@ -36,6 +36,7 @@ use crate::api::cancel::run_under;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::compact::precompiled;
+use crate::engine::acquire::Position;
 use crate::engine::core::ClientState;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::local_queue::LockKind;
@@ -542,7 +543,11 @@ impl Lock {
         let lock = self.clone();
         precompiled(async move {
             let started = lock.now()?;
-            let Some(guard) = lock.try_once(started).await? else { return Ok(None) };
+            let guard = match &lock.second {
+                None => lock.try_here(started, Position::default()).await?,
+                Some(second) => lock.try_both(second, started).await?,
+            };
+            let Some(guard) = guard else { return Ok(None) };
 
             if lock.has_times_to_restart() {
                 match LockGuard::restart_times(std::slice::from_ref(&guard)).await {

@@ -74,15 +74,6 @@ impl Lock {
         }
     }
 
-    /// Makes one attempt, in both groups if the lock belongs to two. The caller must still pass the
-    /// guard to [`LockGuard::deliver`].
-    pub(super) async fn try_once(&self, started: Instant) -> Result<Option<LockGuard>, AcquireError> {
-        match &self.second {
-            None => self.try_here(started, Position::default()).await,
-            Some(second) => self.try_both(second, started).await,
-        }
-    }
-
     /// Makes one attempt on the nodes of this `Locks`.
     pub(super) async fn try_here(
         &self,

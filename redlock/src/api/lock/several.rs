@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 
 use super::Lock;
 use super::ordered::Ordered;
+use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::compact::join_all;
@@ -249,7 +250,10 @@ async fn replace_outlasted(locks: &[&Lock], guards: Vec<LockGuard>) -> Option<Ve
 
         // Wait for the release, so that the old keys do not refuse the new request.
         let _ = guard.release().await;
-        lock.try_once(lock.now().ok()?).await.ok()?
+
+        // A deadline at the start allows one attempt.
+        let now = lock.now().ok()?;
+        lock.acquire_until(now, Some(now), Siblings::default()).await.ok()
     });
     join_all(replacements).await.into_iter().collect()
 }

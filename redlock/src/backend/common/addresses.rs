@@ -1,16 +1,17 @@
 //! Reports when the addresses of one node lead to different stores. The rule itself is in
 //! `protocol::safety::addresses`.
 
+use std::any::Any;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 
 use super::dial::Dialer;
 use super::endpoint::Endpoint;
 use super::failure::Failure;
-use crate::compact::join_all;
+use crate::compact::{boxed, join_all};
 use crate::env::lock;
 use crate::node::{FindingKind, NodeErrorKind, Severity};
 use crate::protections::Protections;
@@ -83,33 +84,70 @@ impl StrayLog {
     }
 }
 
-/// Opens a new connection to one resolved address of a server, and reads the identity of its store.
-/// The result is `None` if that fails or times out.
-pub(crate) type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
-
 /// Checks that all addresses lead to the same store, by opening several connections to each. Runs
 /// at an operator's request.
-pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'a>(
+///
+/// `identify` opens a new connection to one resolved address of a server, and reads the identity of
+/// its store. Its result is `None` if that fails or times out.
+pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'static>(
     dialer: &Dialer,
     wording: &Wording,
     addresses: &'a [Endpoint],
-    identify: &Identify<'a, T>,
+    identify: impl Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Send + Sync + 'a,
 ) -> Vec<FindingKind> {
-    let findings = compare_once(dialer, wording, addresses, identify).await;
-    if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
-        return findings;
-    }
-
-    // A server that restarts between two connections looks like two stores, so repeat the check
-    // before reporting a problem.
-    compare_once(dialer, wording, addresses, identify).await
+    let identify =
+        move |address, target| boxed(identify(address, target).map(|store| store.map(AnyStore::of)));
+    compare_stores(dialer, wording, addresses, &identify).await
 }
 
-async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
+type Identify<'a> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<AnyStore>> + Sync + 'a;
+
+/// The identity of a store of any kind, so that the check is compiled only once.
+struct AnyStore {
+    identity: Box<dyn Any + Send>,
+    are_same: fn(&dyn Any, &dyn Any) -> bool,
+}
+
+impl AnyStore {
+    fn of<T: StoreIdentity + Send + 'static>(identity: T) -> Self {
+        let are_same = |one: &dyn Any, other: &dyn Any| {
+            one.downcast_ref::<T>()
+                .zip(other.downcast_ref())
+                .is_some_and(|(one, other)| one.is_same_store(other))
+        };
+        Self { identity: Box::new(identity), are_same }
+    }
+}
+
+impl StoreIdentity for AnyStore {
+    fn is_same_store(&self, other: &Self) -> bool {
+        (self.are_same)(&*self.identity, &*other.identity)
+    }
+}
+
+fn compare_stores<'a: 'b, 'b>(
+    dialer: &'b Dialer,
+    wording: &'b Wording,
+    addresses: &'a [Endpoint],
+    identify: &'b Identify<'a>,
+) -> BoxFuture<'b, Vec<FindingKind>> {
+    Box::pin(async move {
+        let findings = compare_once(dialer, wording, addresses, identify).await;
+        if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
+            return findings;
+        }
+
+        // A server that restarts between two connections looks like two stores, so repeat the check
+        // before reporting a problem.
+        compare_once(dialer, wording, addresses, identify).await
+    })
+}
+
+async fn compare_once<'a>(
     dialer: &Dialer,
     wording: &Wording,
     addresses: &'a [Endpoint],
-    identify: &Identify<'a, T>,
+    identify: &Identify<'a>,
 ) -> Vec<FindingKind> {
     let samples = join_all(addresses.iter().map(|address| sample(dialer, address, identify))).await;
 
@@ -135,22 +173,18 @@ async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
 }
 
 /// The replies on several connections to one address.
-struct Sample<T> {
-    replies: Vec<Evidence<T>>,
+struct Sample {
+    replies: Vec<Evidence<AnyStore>>,
     /// Whether a server replied on its first connection, but not on enough of the others.
     is_incomplete: bool,
 }
 
-impl<T> Sample<T> {
+impl Sample {
     const EMPTY: Self = Self { replies: Vec::new(), is_incomplete: false };
 }
 
 /// Reads the store's identity from every IP address that the host name resolves to.
-async fn sample<'a, T: Send + 'a>(
-    dialer: &Dialer,
-    address: &'a Endpoint,
-    identify: &Identify<'a, T>,
-) -> Sample<T> {
+async fn sample<'a>(dialer: &Dialer, address: &'a Endpoint, identify: &Identify<'a>) -> Sample {
     let resolved = dialer.resolve_fresh(address).await.unwrap_or_default();
     let count = CONNECTIONS.div_ceil(resolved.len().max(1));
     let queries = resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify));
@@ -163,12 +197,12 @@ async fn sample<'a, T: Send + 'a>(
     all
 }
 
-async fn identify_repeatedly<'a, T: Send + 'a>(
+async fn identify_repeatedly<'a>(
     address: &'a Endpoint,
     target: SocketAddr,
     count: usize,
-    identify: &Identify<'a, T>,
-) -> Sample<T> {
+    identify: &Identify<'a>,
+) -> Sample {
     // Open the first connection on its own, so that a failure means that the server is down, and
     // not that we have overloaded it.
     let Some(first) = identify(address, target).await else { return Sample::EMPTY };
@@ -254,7 +288,7 @@ mod tests {
         let connections = AtomicUsize::new(0);
 
         let addresses = [1, 2, 3].map(local);
-        let findings = compare_all(&dialer, &wording, &addresses, &|address, _| {
+        let findings = compare_all(&dialer, &wording, &addresses, |address, _| {
             let store = store_of(address.port.into(), connections.fetch_add(1, Ordering::Relaxed));
             Box::pin(std::future::ready(store.map(Store)))
         })

@@ -35,7 +35,7 @@ impl EtcdState {
         let dialer = &self.ensemble.transport.dialer;
         let test = LeaseTest::new(&*self.env).ok();
         let identify = |server, resolved| self.sample(server, resolved, test.as_ref()).boxed();
-        let mut findings = compare_all(dialer, &WORDING, &admission.endpoints, &identify).await;
+        let mut findings = compare_all(dialer, &WORDING, &admission.endpoints, identify).await;
 
         // `examine` has already warned about stray addresses, so drop the warnings here.
         if (0..admission.endpoints.len()).any(|index| admission.stray_reason(index).is_some()) {

@@ -39,7 +39,7 @@ pub(super) async fn check_all(shards: &[Arc<Shard>]) -> Vec<FindingKind> {
 
 async fn check(shard: &Shard) -> Vec<FindingKind> {
     let addresses = std::slice::from_ref(&shard.server);
-    compare_all(&shard.dialer, &WORDING, addresses, &|_, target| try_identify(shard, target)).await
+    compare_all(&shard.dialer, &WORDING, addresses, |_, target| try_identify(shard, target)).await
 }
 
 fn try_identify(shard: &Shard, target: SocketAddr) -> BoxFuture<'_, Option<ServerId>> {

@@ -57,7 +57,7 @@ async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<FindingKind> {
     let Ok(credentials) = credentials(shared).await else { return Vec::new() };
     let credentials = credentials.as_ref();
 
-    addresses::compare_all(&shared.dialer, &WORDING, &shared.config.members, &|member, address| {
+    addresses::compare_all(&shared.dialer, &WORDING, &shared.config.members, |member, address| {
         Box::pin(identify(shared, member, address, credentials))
     })
     .await

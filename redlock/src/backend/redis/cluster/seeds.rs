@@ -195,7 +195,7 @@ pub(super) fn address_check(state: &Arc<ClusterState>) -> Diagnosis {
 }
 
 async fn compare_all(state: &ClusterState) -> Vec<FindingKind> {
-    addresses::compare_all(&state.dialer, &WORDING, &state.seeds, &|seed, address| {
+    addresses::compare_all(&state.dialer, &WORDING, &state.seeds, |seed, address| {
         Box::pin(async move { Some(state.read_slots_at(seed, vec![address]).await.ok()?.members) })
     })
     .await

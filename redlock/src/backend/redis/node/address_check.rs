@@ -32,7 +32,7 @@ pub(crate) fn of_master(state: &Arc<NodeState>) -> Diagnosis {
 
 async fn compare_connections(state: &NodeState) -> Vec<FindingKind> {
     let servers = [state.config.endpoint()];
-    addresses::compare_all(&state.dialer, &WORDING, &servers, &|server, address| {
+    addresses::compare_all(&state.dialer, &WORDING, &servers, |server, address| {
         Box::pin(identify(state, server, address))
     })
     .await

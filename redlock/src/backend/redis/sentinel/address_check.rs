@@ -57,7 +57,7 @@ async fn compare_sentinels(state: &NodeState) -> Vec<FindingKind> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
 
     let warnings = &Mutex::default();
-    let mut findings = addresses::compare_all(&state.dialer, &WORDING, sentinels, &|sentinel, address| {
+    let mut findings = addresses::compare_all(&state.dialer, &WORDING, sentinels, |sentinel, address| {
         Box::pin(identify(state, master_name, sentinel, address, warnings))
     })
     .await;
