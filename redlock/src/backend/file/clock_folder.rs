@@ -15,7 +15,6 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use rustix::fs::{FlockOperation, OFlags, flock, renameat};
 use rustix::io::Errno;
@@ -55,10 +54,6 @@ const STAMP: &str = "boot";
 
 /// The name of the file with the offsets of the folder's clock.
 const OFFSETS: &str = "offsets";
-
-/// The pauses before a folder that seems to have another clock is examined again.
-const EXIT_PAUSES: [Duration; 3] =
-    [Duration::from_millis(1), Duration::from_millis(10), Duration::from_millis(100)];
 
 impl Folders {
     /// Removes the folders of other clocks, and then opens our own folder, creating and stamping it
@@ -136,16 +131,12 @@ pub(super) fn confirm_offsets(folder: &Folder, machine: &Machine) -> Result<Opti
 /// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The
 /// caller must have locked the whole directory.
 pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
-    // A process that exits drops its two locks one after the other. In between, its folder can look
-    // as if a client with unknown offsets used it.
-    for pause in EXIT_PAUSES {
-        match find_now(root, machine, file_system) {
-            Err(failure) if failure.kind == NodeErrorKind::Foreign => std::thread::sleep(pause),
-            result => return result,
-        }
+    // If a folder's last user exits between the checks of its two locks, the folder looks as if a
+    // client with unknown offsets used it. The second look then finds it unused.
+    match find_now(root, machine, file_system) {
+        Err(failure) if failure.kind == NodeErrorKind::Foreign => find_now(root, machine, file_system),
+        result => result,
     }
-
-    find_now(root, machine, file_system)
 }
 
 fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
