@@ -14,8 +14,7 @@ const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// Such a key rarely appears later, and a standby can wait for months.
 const LATER_PAUSE: Duration = Duration::from_secs(300);
 
-/// Warns once each time that such a key has appeared. Sends no request unless `is_waiting`, because
-/// on etcd a query can delay the renewal of its own client's lock.
+/// Warns once each time that such a key has appeared. Sends no request unless `is_waiting`.
 pub(crate) async fn report(locks: &Locks, name: &LockName, is_waiting: impl Fn() -> bool) -> Infallible {
     sleep(FIRST_PAUSE).await;
 

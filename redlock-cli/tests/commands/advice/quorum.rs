@@ -25,7 +25,8 @@ fn larger_quorum_is_named_and_the_advice_works() {
 fn change_of_nodes_does_not_lock_the_service_out() {
     let fleet = RedisFleet::start(4).unwrap();
     let urls = fleet.urls();
-    let (members, spare) = (&urls[..3], &urls[3]);
+    let members = &urls[..3];
+    let spare = &urls[3];
     let service = client(members).quorum(3);
     drop(service.clone().init_blocking().unwrap());
 

@@ -252,7 +252,10 @@ mod tests {
             let (run_id, history) = ("0a1b".to_owned(), "77aa".to_owned());
             let uptime = Duration::from_secs(7);
             let version = version.to_owned();
-            let (is_member, is_valkey, was_promoted, compatible) = (false, false, false, version.clone());
+            let compatible = version.clone();
+            let is_member = false;
+            let is_valkey = false;
+            let was_promoted = false;
             assert_eq!(
                 judged,
                 Server { run_id, version, history, was_promoted, is_member, compatible, is_valkey, uptime }

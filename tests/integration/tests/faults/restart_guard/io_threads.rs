@@ -98,7 +98,9 @@ fn count_early_replies(server: &RedisServer) -> usize {
     let initial_size = size();
 
     let mut connections: Vec<_> = (0..CONNECTIONS).map(|_| Connection::open(server)).collect();
-    let (mut sent, mut received, mut early) = (0, 0, 0);
+    let mut sent = 0;
+    let mut received = 0;
+    let mut early = 0;
     let mut last_reply = Instant::now();
     while received < REPLIES {
         assert!(last_reply.elapsed() < LIMIT, "the server has stopped after {received} replies");

@@ -50,7 +50,8 @@ pub(super) struct State {
 impl Cell {
     pub(super) fn new(store: &Arc<Store>, id: String, steps: &'static str, plan: Plan) -> Arc<Self> {
         static CELLS: AtomicUsize = AtomicUsize::new(0);
-        let (store, name) = (Arc::clone(store), format!("cell{:05}", CELLS.fetch_add(1, Ordering::Relaxed)));
+        let store = Arc::clone(store);
+        let name = format!("cell{:05}", CELLS.fetch_add(1, Ordering::Relaxed));
         let (fired, changed, rivals_turn, started, state) = Default::default();
         Arc::new(Self { store, id, steps, plan, name, fired, changed, rivals_turn, started, state })
     }
@@ -164,7 +165,11 @@ impl Cell {
     pub(super) async fn check_text(&self) -> Option<()> {
         // On Redis, a late request can bring back an older text until the next renewal.
         let is_late = matches!(self.plan, Some((_, Orphan(_) | RequestLate(_))));
-        let text = self.state().text.clone().filter(|_| !(is_late && self.store.is_redis()))?;
+        if is_late && self.store.is_redis() {
+            return None;
+        }
+
+        let text = self.state().text.clone()?;
         let seen = self.store.other.look(&self.name).await.unwrap().holder()?.who()?;
         let is_current = self.state().text.as_ref() == Some(&text) && !self.relied_on().is_zero();
         self.check(!is_current || seen.contains(&text), format!("others see {seen} instead of {text}"));

@@ -94,7 +94,10 @@ impl Player {
 
     /// Runs one step. Returns `None` if it has failed, or lacks the result of an earlier step.
     async fn step(&mut self, cell: &Arc<Cell>, word: &str) -> Option<()> {
-        let (name, other, subject) = (&cell.name, &cell.store.other, self.subject.clone());
+        let name = &cell.name;
+        let other = &cell.store.other;
+        let subject = self.subject.clone();
+
         match word {
             "connect" => {
                 while self.subject.is_none() {
@@ -117,7 +120,8 @@ impl Player {
             "acquire_long" => self.acquire(cell, |lock| lock.ttl(3 * TTL)).await?,
             "read" => self.acquire(cell, Lock::shared).await?,
             "at_least" => {
-                let (start, time) = (Instant::now(), TTL + millis(2_000));
+                let start = Instant::now();
+                let time = TTL + millis(2_000);
                 self.acquire(cell, |lock| lock.hold_at_least(time)).await?;
                 cell.state().promised = Some(start + time);
             }
