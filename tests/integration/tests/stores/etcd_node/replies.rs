@@ -1,7 +1,7 @@
 //! The errors of etcd. Some concern one member only, and some follow a request that took effect.
 
-use redlock::node::{Description, Effect, NodeErrorKind};
-use redlock_testkit::asking::extension;
+use redlock::node::{Description, Effect, NodeErrorKind, RevokeRequest};
+use redlock_testkit::asking::{extension, from_now, owner, ttl};
 
 use super::*;
 use crate::etcd_node::relay::{Answer, Relay};
@@ -139,6 +139,36 @@ fn no_error_ends_the_lock_of_an_applied_extension() {
         for _ in 0..50 {
             assert!(look(&observer, error).held, "{error}");
         }
+    }
+}
+
+#[test]
+fn applied_revocation_with_an_error_reply_keeps_the_name_taken() {
+    let ensemble = start_unsynced(1);
+    let holder = start(config(&ensemble));
+    let relay = Arc::new(Relay::to(ensemble.member(0).address()));
+    let alias = Relay::to(relay.address.clone());
+
+    // With a second address, the client repeats the transaction, and its comparison then fails.
+    for (lock, addresses) in [("a", vec![&*relay.address]), ("b", vec![&*relay.address, &*alias.address])] {
+        assert!(is_granted(&acquire(&holder, lock, 1, 600_000)));
+        // The transaction that writes the tombstone is the first one after the grant of its lease.
+        let faulty = Arc::clone(&relay);
+        relay.before_next("LeaseGrant", move || {
+            faulty.answers_once(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true });
+        });
+
+        let revoker = asking_at(&addresses);
+        let request = RevokeRequest::new(name(lock), owner(1), ttl(60_000), from_now(20_000));
+        let reply = block_on(Arc::clone(&revoker).revoke(request));
+
+        assert_eq!(is_granted(&reply), addresses.len() > 1, "{reply:?}");
+        // The holder still relies on its expiry. A wrongly revoked lease would show at once.
+        for _ in 0..50 {
+            let remaining = look(&holder, lock).remaining;
+            assert!(remaining > Some(millis(300_000)), "{lock} has {remaining:?} left");
+        }
+        assert!(!is_granted(&extend(&holder, lock, 1, 600_000)));
     }
 }
 
