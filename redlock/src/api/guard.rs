@@ -177,10 +177,13 @@ impl Held {
         }
     }
 
-    /// Waits for a loss in one group, and ends the leases in the other too. They would otherwise be
-    /// renewed for as long as the lost guard exists.
+    /// Waits for a loss in one group, and ends the leases in the other once no work token is left.
+    /// They would otherwise be renewed for as long as the lost guard exists.
     async fn spread_loss(self) {
         let Some(reason) = self.lost().await else { return };
+
+        // The other group can still keep rivals away from work that cannot be cancelled.
+        self.work_ended().await;
 
         for hold in self.holds.iter().filter(|hold| hold.state().held().is_ok()) {
             hold.lease.step(Event::Lose(reason));

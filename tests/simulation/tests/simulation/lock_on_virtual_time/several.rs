@@ -188,6 +188,23 @@ fn lock_that_is_lost_in_one_group_expires_in_the_other() {
     assert_eq!((guard.state(), world.holders("a")), (LockState::Lost(LostReason::Expired), 0));
 }
 
+#[test]
+fn work_token_keeps_the_other_group_after_a_loss() {
+    let world = World::new(2);
+    let east = world.start(vec![world.equal_links(0).remove(0)], |builder| builder.build());
+    let groups = changing_groups(&east.locks, &client_of(&world, 1));
+    let guard = world.within(SECOND, groups.lock("a").ttl(SECOND).acquire()).unwrap();
+    let token = guard.working().unwrap();
+
+    east.meets(&Fault::refuse());
+    world.sim.advance(10 * SECOND);
+    assert_eq!((guard.state(), world.holders("a")), (LockState::Lost(LostReason::Expired), 1));
+
+    drop(token);
+    world.sim.advance(2 * SECOND);
+    assert_eq!(world.holders("a"), 0);
+}
+
 /// A client of one node.
 fn client_of(world: &World, node: usize) -> Locks {
     let builder = Locks::builder().env(world.sim.env()).node(Arc::clone(&world.nodes[node]) as Arc<dyn Node>);
