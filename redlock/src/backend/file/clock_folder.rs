@@ -77,8 +77,10 @@ impl Folders {
         // Record the offsets before the folder can lose a name that implies them. If that fails, as
         // on a full file system, the folder keeps its name and is still usable.
         let is_recorded = implied_offsets(name).is_some() || record_offsets(&own, machine).is_ok();
-        if is_recorded && *name != self.own {
-            renameat(root, &self.own, root, name).map_err(cannot("rename", &own.path))?;
+
+        // Only older clients need the new name, and the rename can be impossible: in a lower layer
+        // of overlayfs, or for another user's folder in a sticky directory.
+        if is_recorded && *name != self.own && renameat(root, &self.own, root, name).is_ok() {
             own.path = root.path.join(name);
         }
 
@@ -369,6 +371,21 @@ mod tests {
 
         assert!(has_record(&in_namespace(&root, 7, 0)));
         assert!(record.exists(), "the folder keeps the name that implies its offsets");
+    }
+
+    #[test]
+    fn folder_is_usable_if_it_cannot_be_renamed() {
+        let root = TempDir::new().unwrap();
+        let user = in_namespace(&root, HOST, 0);
+        let machine = Machine::with_offset(7, 0);
+        let mut folders =
+            find(&user.root, &machine, FileSystem::of(&user.root, root.path()).unwrap()).unwrap();
+
+        // A folder that is not empty cannot be replaced.
+        fs::create_dir_all(root.path().join("taken/locks")).unwrap();
+        folders.new_name = Some("taken".into());
+
+        assert_eq!(folders.prepare(&user.root, &machine).unwrap().path, user.folder.path);
     }
 
     /// A released client knows no offsets, and looks for the name of its own namespace.
