@@ -87,10 +87,11 @@ fn failed_revoke_is_repeated_after_the_release() {
     let lease = lease_of(&ensemble, "redlock:a");
 
     let error = "etcdserver: too many requests";
-    let refusal = relay.answers_once(Answer { to: "LeaseRevoke", error, carried_out: false });
+    relay.answers(Some(Answer { to: "LeaseRevoke", error, carried_out: false }));
     assert!(release(&node, "a", 1).unwrap().was_held);
-    refusal.wait();
+    eventually("the revokes fail for some seconds", || relay.given() >= 3);
 
+    relay.answers(None);
     eventually("the lease is revoked", || !ensemble.leases().unwrap().contains(&lease));
 }
 
