@@ -28,6 +28,22 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
     split_plain(items)
 }
 
+/// Like [`split`], but refuses a list from which a node seems to be missing. `REDLOCK_NODES` cannot
+/// do so, because it has always skipped blank items.
+#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+pub(super) fn split_complete(text: &str) -> Result<Vec<String>, String> {
+    let list = without_quotes(typos::trim(text));
+    let items = within_brackets(list).unwrap_or(list);
+    let is_array = items.starts_with(QUOTES);
+
+    let pieces = typos::without_last_comma(items.split(','));
+    if !is_array && items.contains(',') && pieces.iter().any(|piece| typos::trim(piece).is_empty()) {
+        return Err("an item is empty; look for a doubled comma or an unset variable".to_owned());
+    }
+
+    split(text)
+}
+
 /// Removes the quotes around a whole list. Docker's environment files, for example, keep them.
 fn without_quotes(text: &str) -> &str {
     for quote in QUOTES {

@@ -110,6 +110,18 @@ fn ambiguous_values_from_variables_name_the_cause() {
 }
 
 #[test]
+fn list_with_an_unset_variable_is_refused() {
+    for list in ["a:1,,", ",b:1,c:1", "a:1, ,c:1", "[,b:1]", "\",b:1\""] {
+        let error = yaml(&format!("lock: {{redlock: {{nodes: '{list}'}}}}")).unwrap_err();
+
+        assert!(error.contains("an unset variable"), "{list}: {error}");
+    }
+
+    let with_last_comma = yaml("lock: {redlock: {nodes: 'a:1,b:1,'}}").unwrap();
+    assert_eq!(with_last_comma, load("[lock.redlock]\nnodes = ['a:1', 'b:1']").unwrap());
+}
+
+#[test]
 fn no_error_shows_a_password() {
     for text in [
         "lock: redis://:7654321@a",
