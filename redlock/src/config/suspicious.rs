@@ -35,8 +35,12 @@ pub(super) fn warn(nodes: &[NodeConfig]) {
 
 /// The hosts in a node's address that are port numbers, as after `HOST:7001,7002`.
 fn ports_as_hosts(address: &str) -> Vec<NonZeroU16> {
+    // A path can have numbers and colons too.
+    let without_scheme = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let endpoints = without_scheme.split_once('/').map_or(without_scheme, |(endpoints, _)| endpoints);
+
     let mut ports = Vec::new();
-    for endpoint in address.split([',', '@', '/']) {
+    for endpoint in endpoints.split([',', '@']) {
         let Some((before_port, _)) = endpoint.rsplit_once(':') else { continue };
 
         // The address of a Cluster begins with a label.
@@ -84,9 +88,16 @@ mod tests {
         {
             assert_eq!(damage(text), None, "{text}");
         }
-        for address in
-            ["0:6379", "10.0.0.1:7001/2", "[::1]:7001", "[2001:db8::1]:1", "file:///7001", "memory"]
-        {
+        for address in [
+            "0:6379",
+            "10.0.0.1:7001/2",
+            "[::1]:7001",
+            "[2001:db8::1]:1",
+            "file:///7001",
+            "file:///jobs/02:30",
+            "zookeeper://a:2181/02:30",
+            "memory",
+        ] {
             assert_eq!(ports_as_hosts(address), [], "{address}");
         }
     }
