@@ -16,8 +16,15 @@ const NAMES: &[&str] = &["LANG", "LANGUAGE"];
 const JAVA_OPTIONS: &[&str] = &["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
 /// The beginnings of Java's options for the size of the heap.
-const HEAP_OPTIONS: &[&str] =
-    &["-Xms", "-Xmx", "-Xmn", "-XX:InitialHeapSize=", "-XX:MinHeapSize=", "-XX:MaxHeapSize="];
+const HEAP_OPTIONS: &[&str] = &[
+    "-Xms",
+    "-Xmx",
+    "-Xmn",
+    "-XX:InitialHeapSize=",
+    "-XX:MinHeapSize=",
+    "-XX:MaxHeapSize=",
+    "-XX:SoftMaxHeapSize=",
+];
 
 /// etcd refuses to start if a variable repeats one of its arguments.
 const PREFIXES: &[&str] = &["LC_", "ETCD_", "MEMCACHED_", "PG"];
@@ -89,7 +96,7 @@ fn only_conflicting_java_options_are_removed() {
     for (given, kept) in [
         ("-Xmx2g -XX:ReservedCodeCacheSize=32m\t-XX:+UseG1GC -Da=b", "-XX:ReservedCodeCacheSize=32m -Da=b"),
         ("-Da='b  -Xmx1g c' \"-Xms1g\" -XX:+DisableExplicitGC", "-Da='b  -Xmx1g c' -XX:+DisableExplicitGC"),
-        ("-XX:InitialHeapSize=1g", ""),
+        ("-XX:InitialHeapSize=1g -XX:SoftMaxHeapSize=1g", ""),
     ] {
         assert_eq!(without_conflicts(given.as_ref()), kept);
     }
