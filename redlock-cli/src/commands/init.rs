@@ -111,8 +111,8 @@ fn report_larger_quorum(nodes: &[Arc<dyn Node>]) {
         let quorum = marker.charter.quorum;
         if quorum > marker.charter.nodes / 2 + 1 {
             return output::line(format!(
-                "Their clients use a quorum of {quorum}. To keep it, this command needs a configuration \
-                 file with quorum = {quorum}."
+                "Their clients use a quorum of {quorum}. It is kept only if this command has a \
+                 configuration file with quorum = {quorum}."
             ));
         }
     }

@@ -19,9 +19,9 @@ use crate::{names, output, permits};
 ///
 /// Use this on a hung holder when you cannot log in to its machine. It loses the lock at its next
 /// renewal: `redlock run` then stops its command, and a program that uses the library is notified.
-/// Nobody else gets the lock before the holder's validity has ended, so this takes up to a TTL. If
-/// more than a minute and more than three times --ttl is left, the holder is notified, but the
-/// command does not wait.
+/// Nobody else gets the lock before the holder's validity has ended, so this takes up to a TTL and
+/// any takeover delay. If more than a minute and more than three times --ttl is left, the holder is
+/// notified, but the command does not wait.
 ///
 /// On a shared lock, all current readers are revoked. New readers can still join.
 ///

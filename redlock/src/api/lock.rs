@@ -236,11 +236,12 @@ impl Lock {
     /// from the TTL alone.
     ///
     /// The delay also applies if [`run`](Lock::run) cancels its work because the lock is lost. The
-    /// keys are then left to expire, so others wait for the remaining validity and the delay. The
-    /// same applies to any guard or `run` with a delay inside the cancelled work. Work that
-    /// returns releases the lock immediately, and so does a guard or future that you drop, even
-    /// after a loss. If such work may still take effect, call [`let_expire`](LockGuard::let_expire)
-    /// instead.
+    /// keys are then left to expire, so others wait for at least the remaining validity and the
+    /// delay. The same applies to any guard or `run` with a delay inside the cancelled work.
+    ///
+    /// Work that returns releases the lock immediately, even if it returns because an inner `run`
+    /// has lost its own lock. So does a guard or future that you drop, even after a loss. If such
+    /// work may still take effect, use a guard and call [`let_expire`](LockGuard::let_expire).
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }

@@ -23,7 +23,7 @@ const START_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckArgs {
-    /// Run this health check while leading; if it keeps failing, stop the command and resign
+    /// Run this health check while leading; if it keeps failing, stop the command and step down
     ///
     /// The text is run by /bin/sh, and exit code 0 means that the command is healthy. A JSON array,
     /// such as '["/app", "ping"]', is run without a shell. The program must exist when redlock

@@ -45,7 +45,7 @@ fn init_changes_the_quorum() {
         .exits(78)
         .reports("redlock init");
     finish(configured(&fleet.urls(), "quorum = 3", &["init", "--yes"])).exits(0);
-    finish(on(&fleet, &["init"])).exits(64).prints("needs a configuration file with quorum = 3");
+    finish(on(&fleet, &["init"])).exits(64).prints("has a configuration file with quorum = 3");
 
     let service = client(&fleet.urls()).quorum(3).build_blocking().unwrap();
     service.lock("payout").acquire().unwrap().release().unwrap();
