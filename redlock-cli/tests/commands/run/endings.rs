@@ -1,11 +1,10 @@
 //! Crosses every way for a command to end with `run` and `elect`, with and without a takeover
 //! delay. The simulation's tests `endings` do the same for the library.
 
-use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use redlock::testing::servers::RedisFleet;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 
 use crate::processes::{send, until_gone};
 use crate::support::{Process, Sandbox, configured, eventually, fleet, wrapped};
@@ -180,7 +179,12 @@ fn killed_front_delays_the_next_holder() {
 
 /// The job dies together with the front, so the keeper may notice either first.
 #[test]
+#[cfg(linux_side)] // The portable side refuses --foreground.
 fn killed_process_group_delays_the_next_holder() {
+    use std::os::unix::process::CommandExt as _;
+
+    use rustix::process::{Pid, kill_process_group};
+
     let in_own_group = |mut command: Command| {
         command.process_group(0);
         command
