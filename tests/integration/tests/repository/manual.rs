@@ -87,7 +87,8 @@ fn every_link_leads_to_a_file_and_a_heading() {
 /// A link to a repeated heading leads to its first occurrence, which each release changes.
 #[test]
 fn changelog_repeats_no_heading() {
-    let changelog = prose(&root().join("CHANGELOG.md"));
+    let pages = ["CHANGELOG.md", "docs/changelog-archive.md"];
+    let changelog = pages.map(|page| prose(&root().join(page))).join("\n");
     let mut anchors = HashSet::new();
     for heading in changelog.lines().filter(|line| line.starts_with('#')) {
         assert!(anchors.insert(anchor(heading)), "{heading} needs its version");
