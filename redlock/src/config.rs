@@ -52,13 +52,11 @@
 // The first definition of a link wins. The later ones are for builds without that store.
 #![cfg_attr(feature = "file", doc = "[choosing]: crate::backend::file")]
 #![cfg_attr(feature = "redis", doc = "[planned failover]: crate::backend::redis::RedisConfig::sentinel")]
-#![cfg_attr(feature = "redis", doc = "[sentinels]: crate::backend::redis::RedisConfig::sentinel")]
 //! [endings]: crate::Lock::takeover_delay
-//! [checks]: crate::preflight
 //! [choosing]: crate::backend
 //! [planned failover]: crate::backend
 //! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
-//! [sentinels]: crate::backend
+//! [store tables]: crate::manual
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]

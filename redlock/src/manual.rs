@@ -12,6 +12,7 @@
 //! | `docs/choosing.md` | choosing a store |
 //! | `docs/migrating.md` | replacing another Redis lock |
 //! | `docs/configuration.md` | settings, cargo features and permissions |
+//! | `docs/store-tables.md` | configuration tables for Sentinel and other single stores |
 //! | `docs/operations.md` | setting up and maintaining the servers |
 //!
 //! # Auditing

@@ -22,6 +22,7 @@ mod stampede;
 mod without_server;
 
 const SOURCES: &str = concat!(
+    include_str!("../../src/bin/first_lock.rs"),
     include_str!("../../../tests/outside/tests/faults.rs"),
     include_str!("guide/clean_up.rs"),
     include_str!("guide/hang_up.rs"),

@@ -53,6 +53,17 @@ impl Lines for Finished {
 }
 
 #[test]
+fn first_lock_runs_its_work_and_releases() {
+    let servers = RedisFleet::start(3).unwrap();
+    let locks = client(&servers.urls()).init_blocking().unwrap();
+
+    let ran = succeed(&mut on_nodes(env!("CARGO_BIN_EXE_first_lock"), &servers.urls().join(",")));
+
+    ran.prints_in_order(&["only one process at a time gets here"]);
+    assert!(locks.lock("report").try_acquire().unwrap().is_some());
+}
+
+#[test]
 fn due_redis_counts_to_the_number_of_tasks() {
     let ran = run(env!("CARGO_BIN_EXE_due_redis"));
     ran.prints_in_order(&["nodes: 1 started", "total   : 100", "counter : 100", "latency : "]);

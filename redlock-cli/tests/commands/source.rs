@@ -135,8 +135,11 @@ fn waiting_run_rereads_a_changed_max_ttl() {
 /// A variable for each key that has none in the manual's table.
 fn unread_variables() -> Vec<String> {
     let page = include_str!("../../../docs/configuration.md");
-    let mut rows = markdown::table(page, "| file key |");
-    rows.extend(markdown::table(page, "| table | file key |").iter().map(|row| row[1..].to_vec()));
+    let mut rows = markdown::table(page, "| file key | default | range |");
+    rows.extend(markdown::table(page, "| file key | default | meaning |"));
+    let single_stores =
+        markdown::table(include_str!("../../../docs/store-tables.md"), "| table | file key |");
+    rows.extend(single_stores.iter().map(|row| row[1..].to_vec()));
 
     let cells = rows.iter().filter(|row| !row.concat().contains("REDLOCK_")).map(|row| row[0]);
     let keys = cells.flat_map(markdown::code).chain(["ttl", "nodeSet", "username", "caFile"]);

@@ -2,6 +2,18 @@
 //!
 //! `docs/waiting.md` explains how long a call waits, and who goes next.
 //!
+//! # Limits of the wait queue
+//! * A name's queue has room for about 1,000 processes.
+//! * Single attempts, other libraries, clients without the permission `+client|tracking`, and
+//!   candidates with a higher [priority](crate::Election::priority) can jump the queue.
+//! * Semaphores are unordered on a Cluster, or behind a sharding proxy.
+//! * An outage, a restart or a failover can change the order.
+//!
+//! # A waiter that dies or pauses
+//! Its place delays other processes for at most 2 s, on every store. In a queue of over 64, that
+//! can take a few seconds more. If the waiter had already been granted the lock, it counts as a
+//! dead holder.
+//!
 //! # Gaps for other libraries
 //! When a process's tasks keep a lock busy, it leaves gaps for callers that do not queue:
 //!
@@ -13,6 +25,12 @@
 //!
 //! Unless the process is overloaded, short wait limits shrink a gap, down to about two round trips.
 //! Several busy processes leave only one round trip. Other libraries then need a short retry delay.
+//!
+//! If you cannot shorten that delay, and the lock has a wait queue, raise the acquire interval to
+//! the delay instead, up to 200 ms. Gaps then take about a tenth of the time.
+//!
+//! With a wait queue, a single looping task does not leave these gaps. If another library shares
+//! the lock, await `release()` in that loop: the lock is then free for a round trip.
 //!
 //! # A long local queue
 //! A caller close to its wait limit lets later ones overtake it, so the lock stays in use and only

@@ -9,6 +9,7 @@ mod public_api;
 mod reachable;
 mod readme;
 mod released_links;
+mod settings;
 mod test_setup;
 
 redlock_testkit::prepare_environment!();

@@ -1,14 +1,13 @@
-//! The manual is right about links, files, cargo features, configuration keys and their defaults.
+//! The manual is right about links, files and cargo features.
 //!
-//! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes
-//! (`redlock-cli/src/commands/man/codes.rs`) and rights of the Redis user
-//! (`tests/integration/tests/stores/redis_node/permissions.rs`).
+//! Others test its configuration keys (`settings.rs`), command lines
+//! (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/commands/man/codes.rs`) and
+//! rights of the Redis user (`tests/integration/tests/stores/redis_node/permissions.rs`).
 
 use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use redlock::config::{Config, ConfigError, ConfigErrorKind};
 use redlock_testkit::markdown::{self, code};
 
 use crate::layers::sources;
@@ -32,11 +31,11 @@ const OTHER_PAGES: [&str; 15] = [
     "tests/simulation/README.md",
 ];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn read(path: &Path) -> String {
+pub(crate) fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -58,16 +57,20 @@ fn anchor(heading: &str) -> String {
     kept.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).collect()
 }
 
+/// The links of a page that lead into the repository.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    let inline = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    let listed =
+        text.lines().filter(|line| line.starts_with('[')).filter_map(|line| line.split("]: ").nth(1));
+    inline.chain(listed).filter(|link| !link.contains("://"))
+}
+
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut broken = Vec::new();
     for page in pages() {
         let text = prose(&page);
-        let inline = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        let listed =
-            text.lines().filter(|line| line.starts_with('[')).filter_map(|line| line.split("]: ").nth(1));
-
-        for link in inline.chain(listed).filter(|link| !link.contains("://")) {
+        for link in links(&text) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
             let has_heading = || {
@@ -120,7 +123,7 @@ fn every_example_is_listed() {
 }
 
 /// The page of the configuration.
-fn configuration() -> String {
+pub(crate) fn configuration() -> String {
     read(&root().join("docs/configuration.md"))
 }
 
@@ -171,104 +174,21 @@ fn every_cargo_feature_is_described_and_no_other() {
     }
 }
 
-fn load(text: &str) -> Result<Config, ConfigError> {
-    Config::from_toml_str(text, Path::new("lock.toml"))
-}
+/// The pages about the code, the tests or old versions. All others in `docs/` are for users.
+const INTERNAL_PAGES: [&str; 5] =
+    ["architecture.md", "changelog-archive.md", "formats.md", "protocol.md", "testing.md"];
 
+/// A source file is hard to read as documentation. Examples are meant to be read as source.
 #[test]
-fn the_sample_of_the_configuration_loads() {
-    load(markdown::blocks(&configuration(), "toml")[0]).unwrap();
-}
+fn pages_for_users_name_the_reference_instead_of_linking_to_sources() {
+    let is_for_users = |page: &PathBuf| {
+        page.starts_with(root().join("docs")) && !INTERNAL_PAGES.iter().any(|name| page.ends_with(name))
+    };
 
-/// A minimal configuration for each table.
-const TABLES: [&str; 7] = [
-    "[lock.redlock]\nnodes = ['a']\n",
-    "[lock.redis]\n",
-    "[lock.memcache]\n",
-    "[lock.etcd]\n",
-    "[lock.zookeeper]\n",
-    "[lock.file]\ndirectory = '/run/lock/a'\n",
-    "[lock.memory]\n",
-];
-
-/// Clients with different prefixes do not exclude each other, and an etcd role covers only one.
-#[test]
-fn pages_name_the_prefix_of_each_single_store() {
-    let choosing = read(&root().join("docs/choosing.md"));
-    let rows = markdown::table(&choosing, "| configured as |");
-    let stated = code(rows[1][1]).next().unwrap();
-
-    // Locks in memory are not shared with other processes.
-    for table in TABLES.into_iter().filter(|table| !table.contains("redlock") && !table.contains("memory")) {
-        let [given, default] = [&format!("{table}prefix = '{stated}'\n"), table]
-            .map(|text| format!("{:?}", load(text).unwrap()));
-        assert_eq!(given, default, "{table}");
-
-        let name = table.lines().next().unwrap();
-        let is_named = |line: &str| line.contains(name) && line.contains(&format!("`{stated}`"));
-        assert!(choosing.lines().any(is_named), "choosing.md lacks the prefix of {name}");
-    }
-
-    let page = configuration();
-    let role = page.lines().find(|line| line.starts_with("| etcd, user |")).unwrap();
-    assert!(role.contains(&format!("`{stated}:` for `[lock.etcd]`")), "{role}");
-}
-
-#[test]
-fn every_key_is_described_once() {
-    let page = configuration();
-    let common = markdown::table(&page, "| file key |").into_iter().map(|row| row[0]);
-    let single = markdown::table(&page, "| table | file key |").into_iter().map(|row| row[1]);
-    let described: Vec<&str> = common.chain(single).flat_map(code).collect();
-
-    for table in TABLES {
-        // The error lists the keys that there are.
-        let error = load(&format!("{table}no_such_key_at_all = 1\n")).unwrap_err().to_string();
-        let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{error}"));
-        for key in keys.split(", ") {
-            // The addresses have another meaning in each of four stores.
-            let expected = if key == "addrs" { 4 } else { 1 };
-            let rows = described.iter().filter(|name| **name == key).count();
-            assert_eq!(rows, expected, "the rows of {table}{key}");
+    for page in pages().into_iter().filter(is_for_users) {
+        let text = prose(&page);
+        for link in links(&text).filter(|link| link.ends_with(".rs")) {
+            assert!(link.starts_with("../examples/"), "{} links to {link}", page.display());
         }
     }
-}
-
-/// Setting a key to its default changes nothing. A row has the default in `[lock.redlock]` first,
-/// and that in other tables last.
-#[test]
-fn every_default_is_what_the_page_says() {
-    let page = configuration();
-    let (_, keys) = page.split_once("\n## Keys of every table\n").unwrap();
-    let (keys, _) = keys.split_once("\n## Environment\n").unwrap();
-
-    let mut compared = 0;
-    for row in keys.lines().filter(|line| line.starts_with("| `")) {
-        let cells = markdown::cells(row);
-        // Some rows begin with the table that they are about.
-        let (of, cells) = match cells.as_slice() {
-            [table, rest @ ..] if table.starts_with("`[lock.") => (table.trim_matches('`'), rest),
-            all => ("[lock.", all),
-        };
-        let (key, default) = (cells[0].trim_matches('`'), cells[1]);
-
-        for table in TABLES.into_iter().filter(|table| table.starts_with(of)) {
-            let lines = code(default).map(|value| format!("{key} = {value}\n"));
-            let mut lines = lines.filter(|line| line.parse::<toml::Table>().is_ok());
-            let line = if table.contains("redlock") { lines.next() } else { lines.last() };
-            let Some(line) = line else { continue };
-            match load(&format!("{table}{line}")) {
-                Err(error) if error.kind() == ConfigErrorKind::UnknownKey => {}
-                given => {
-                    // Compare as text, because an address may omit its database.
-                    let [given, default] =
-                        [given, load(table)].map(|config| format!("{:?}", config.unwrap()));
-                    assert_eq!(given, default, "{table}{line}");
-                    compared += 1;
-                }
-            }
-        }
-    }
-
-    assert!(compared > 50, "only {compared} defaults were compared");
 }

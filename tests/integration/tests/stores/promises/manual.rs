@@ -13,7 +13,7 @@ const NOT_APPLICABLE: &str = "n/a";
 #[test]
 fn table_of_promises_matches_the_tests() {
     let tested: Vec<_> = ALL_STORES.iter().copied().map(row_of).collect();
-    assert_eq!(table(PAGE, "| store | table |"), tested);
+    assert_eq!(table(PAGE, "| store | can a restart "), tested);
 }
 
 #[test]
@@ -31,7 +31,6 @@ fn table_of_features_matches_the_tests() {
 fn row_of(store: &Store) -> Vec<String> {
     vec![
         store.name.to_owned(),
-        format!("`[lock.{}]`", store.layout.table()),
         survival_text(store.restart).to_owned(),
         survival_text(store.flush).to_owned(),
         dead_holder_text(store),

@@ -8,6 +8,8 @@ pub(super) struct Store {
     /// Its row in the manual's table of promises.
     pub(super) name: &'static str,
     pub(super) layout: Layout,
+    /// Whether clients list this single Redis in `[lock.redlock]`, instead of using its own table.
+    pub(super) is_quorum_of_one: bool,
     pub(super) features: Features,
     /// All servers restart. `None` if there are none.
     pub(super) restart: Option<Survival>,
@@ -63,6 +65,7 @@ const WITHOUT_QUEUE: Features = Features { shares: false, queues: false, ..ALL_F
 pub(super) const THREE_REDIS: Store = Store {
     name: "three Redis",
     layout: Layout::ThreeRedis,
+    is_quorum_of_one: false,
     features: ALL_FEATURES,
     restart: Some(Survival::Guarded),
     flush: Some(Survival::Guarded),
@@ -72,8 +75,11 @@ pub(super) const THREE_REDIS: Store = Store {
     clock_error: Duration::ZERO,
 };
 
+pub(super) const ONE_GUARDED_REDIS: Store =
+    Store { name: "one Redis", layout: Layout::OneRedis, is_quorum_of_one: true, ..THREE_REDIS };
+
 pub(super) const ONE_REDIS: Store = Store {
-    name: "one Redis",
+    name: "one Redis, unguarded",
     layout: Layout::OneRedis,
     restart: Some(Survival::Restored),
     // Without a marker, a flush looks like the deletion of one key.
@@ -81,7 +87,8 @@ pub(super) const ONE_REDIS: Store = Store {
     ..THREE_REDIS
 };
 
-pub(super) const SENTINEL: Store = Store { name: "Sentinel", layout: Layout::Sentinel, ..ONE_REDIS };
+pub(super) const SENTINEL: Store =
+    Store { name: "Sentinel, unguarded", layout: Layout::Sentinel, ..ONE_REDIS };
 
 pub(super) const CLUSTER: Store = Store {
     name: "Cluster",
@@ -92,7 +99,7 @@ pub(super) const CLUSTER: Store = Store {
 };
 
 pub(super) const ONE_MEMCACHED: Store = Store {
-    name: "one memcached",
+    name: "one memcached, unguarded",
     layout: Layout::OneMemcached,
     features: Features { column: "memcached", notifies: false, lists: false, ..WITHOUT_QUEUE },
     rounding: Duration::from_secs(3),
@@ -135,7 +142,7 @@ pub(super) const ZOOKEEPER: Store = Store {
 pub(super) const DIRECTORY: Store = Store {
     name: "a directory",
     layout: Layout::Directory,
-    features: Features { column: "`file`", notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
+    features: Features { column: "a directory", notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
     restart: None,
     flush: Some(Survival::Lost),
     ..THREE_REDIS

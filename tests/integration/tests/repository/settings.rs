@@ -1,0 +1,203 @@
+//! The manual is right about configuration keys, their defaults and URL schemes, and its samples
+//! load.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use redlock::config::{Config, ConfigError, ConfigErrorKind};
+use redlock_testkit::markdown::{self, code};
+
+use crate::manual::{configuration, read, root};
+
+/// The minimal configuration of the table that the manual teaches.
+const REDLOCK: &str = "[lock.redlock]\nnodes = ['a']\n";
+
+/// A minimal configuration for each table.
+const TABLES: [&str; 7] = [
+    REDLOCK,
+    "[lock.redis]\n",
+    "[lock.memcache]\n",
+    "[lock.etcd]\n",
+    "[lock.zookeeper]\n",
+    "[lock.file]\ndirectory = '/run/lock/a'\n",
+    "[lock.memory]\n",
+];
+
+/// The page of the tables for a single store.
+fn store_tables() -> String {
+    read(&root().join("docs/store-tables.md"))
+}
+
+fn load(text: &str) -> Result<Config, ConfigError> {
+    Config::from_toml_str(text, Path::new("lock.toml"))
+}
+
+/// The rows of `configuration.md` that describe keys. Each begins with the key and its default.
+fn common_rows(page: &str) -> Vec<Vec<&str>> {
+    let heads = ["| file key | default | range |", "| file key | default | meaning |"];
+    heads.into_iter().flat_map(|head| markdown::table(page, head)).collect()
+}
+
+/// A key whose default depends on the table.
+struct TwoDefaults<'a> {
+    key: &'a str,
+    with_urls: &'a str,
+    single_store: &'a str,
+}
+
+fn two_defaults(page: &str) -> Vec<TwoDefaults<'_>> {
+    let rows = markdown::table(page, "| key | with URLs |").into_iter();
+    let values = rows.map(|row| [0, 1, 2].map(|column| row[column].trim_matches('`')));
+    values.map(|[key, with_urls, single_store]| TwoDefaults { key, with_urls, single_store }).collect()
+}
+
+/// Requires that setting the key to this value changes nothing. Returns `false` if the table has no
+/// such key, or if the text is no value.
+#[track_caller]
+fn compare_default(table: &str, key: &str, value: &str) -> bool {
+    let line = format!("{key} = {value}\n");
+    if line.parse::<toml::Table>().is_err() {
+        return false;
+    }
+
+    let given = load(&format!("{table}{line}"));
+    if given.as_ref().is_err_and(|error| error.kind() == ConfigErrorKind::UnknownKey) {
+        return false;
+    }
+
+    // Compare as text, because an address may omit its database.
+    let [given, default] = [given, load(table)].map(|config| format!("{:?}", config.unwrap()));
+    assert_eq!(given, default, "{table}{line}");
+    true
+}
+
+#[test]
+fn the_sample_of_the_configuration_loads() {
+    load(markdown::blocks(&configuration(), "toml")[0]).unwrap();
+}
+
+#[test]
+fn each_single_store_has_a_sample_with_the_defaults_of_urls() {
+    let page = store_tables();
+    let folder = tempfile::tempdir().unwrap();
+    for file in ["password", "sentinel-password", "ca.crt", "client.crt", "client.key"] {
+        fs::write(folder.path().join(file), "content").unwrap();
+    }
+
+    let mut sampled = BTreeSet::new();
+    for sample in markdown::blocks(&page, "toml") {
+        let config = Config::from_toml_str(sample, &folder.path().join("lock.toml"));
+        config.unwrap_or_else(|error| panic!("{sample}{error}"));
+
+        let table = sample.lines().next().unwrap();
+        sampled.insert(table);
+
+        for TwoDefaults { key, with_urls, .. } in two_defaults(&page) {
+            let line = format!("{key} = {with_urls}\n");
+            // Locks in memory meet neither another client nor a restart.
+            let is_needless = table == "[lock.memory]" && key != "expiration";
+            let is_refused = || {
+                let refused = Config::from_toml_str(&format!("{sample}{line}"), &folder.path().join("a"));
+                refused.is_err_and(|error| error.to_string().contains("Cluster"))
+            };
+            assert!(sample.contains(&line) || is_needless || is_refused(), "{sample}lacks {line}");
+        }
+    }
+
+    let single_stores = TABLES.into_iter().filter(|table| *table != REDLOCK);
+    assert_eq!(sampled, single_stores.filter_map(|table| table.lines().next()).collect());
+}
+
+/// Clients with different prefixes do not exclude each other, and an etcd role covers only one.
+#[test]
+fn pages_name_both_default_prefixes() {
+    let page = store_tables();
+    let prefix = two_defaults(&page).into_iter().find(|row| row.key == "prefix").unwrap();
+    let [with_urls, single_store] =
+        [prefix.with_urls, prefix.single_store].map(|prefix| format!("`{}:`", prefix.trim_matches('"')));
+
+    let main_page = configuration();
+    let role = main_page.lines().find(|line| line.starts_with("| etcd, user |")).unwrap();
+    assert!(role.contains(&with_urls), "{role}");
+    assert!(page.contains(&format!("etcd role must then cover {single_store}")));
+}
+
+#[test]
+fn every_key_is_described_once() {
+    let (main_page, page) = (configuration(), store_tables());
+    let common = common_rows(&main_page).into_iter().map(|row| row[0]);
+    let single = markdown::table(&page, "| table | file key |").into_iter().map(|row| row[1]);
+    let described: Vec<&str> = common.chain(single).flat_map(code).collect();
+
+    for table in TABLES {
+        // The error lists the keys that there are.
+        let error = load(&format!("{table}no_such_key_at_all = 1\n")).unwrap_err().to_string();
+        let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{error}"));
+        for key in keys.split(", ") {
+            // The addresses have another meaning in each of four stores.
+            let expected = if key == "addrs" { 4 } else { 1 };
+            let rows = described.iter().filter(|name| **name == key).count();
+            assert_eq!(rows, expected, "the rows of {table}{key}");
+        }
+    }
+}
+
+#[test]
+fn every_default_is_what_the_pages_say() {
+    let (main_page, page) = (configuration(), store_tables());
+    let differing = two_defaults(&page);
+    let mut compared = 0;
+
+    for table in TABLES {
+        for row in &differing {
+            let value = if table == REDLOCK { row.with_urls } else { row.single_store };
+            assert!(compare_default(table, row.key, value), "{table}{}", row.key);
+        }
+
+        for row in common_rows(&main_page) {
+            let key = row[0].trim_matches('`');
+            if table != REDLOCK && differing.iter().any(|row| row.key == key) {
+                continue;
+            }
+
+            let zookeeper = row[1].split_once("; ZooKeeper ").filter(|_| table.contains("zookeeper"));
+            let default = zookeeper.map_or(row[1], |(_, default)| default);
+            let Some(value) = code(default).next() else { continue };
+            compared += usize::from(compare_default(table, key, value));
+        }
+
+        for row in markdown::table(&page, "| table | file key |") {
+            let is_own = table.starts_with(row[0].trim_matches('`'));
+            let Some(value) = code(row[2]).next().filter(|_| is_own) else { continue };
+            compared += usize::from(compare_default(table, row[1].trim_matches('`'), value));
+        }
+    }
+
+    assert!(compared > 50, "only {compared} defaults were compared");
+}
+
+/// The quoted words that begin the lines of a list or a `match` in a file of the library.
+fn quoted_words(file: &str, start: &str, end: &str) -> Vec<String> {
+    let source = read(&root().join("redlock/src").join(file));
+    let (_, rest) = source.split_once(start).unwrap();
+    let (list, _) = rest.split_once(end).unwrap();
+
+    // A comma or an arrow separates the schemes from their meaning.
+    let patterns = list.lines().filter_map(|line| line.split([',', '=']).next());
+    patterns.flat_map(|pattern| pattern.split('"').skip(1).step_by(2)).map(str::to_owned).collect()
+}
+
+#[test]
+fn every_url_scheme_is_listed_and_no_other() {
+    let mut known = quoted_words("api/builder/node_config.rs", "const SCHEMES", "];");
+    known.extend(quoted_words("backend/redis/config/url.rs", "match url.scheme.as_str()", "};"));
+    let known: BTreeSet<&str> = known.iter().map(String::as_str).collect();
+
+    let page = configuration();
+    let rows = markdown::table(&page, "| store | scheme | with TLS |");
+    let cells = rows.iter().flat_map(|row| [row[1], row[2]]);
+    let listed: BTreeSet<&str> = cells.flat_map(code).map(|scheme| scheme.trim_end_matches("://")).collect();
+
+    assert_eq!(listed, known, "the page (left) and the library (right)");
+}
