@@ -141,7 +141,7 @@ mod tests {
                 let alone = clap::Command::new("x")
                     .arg(clap::Arg::new("value").value_parser(arg.get_value_parser().clone()));
                 let accepts = |value: &str| alone.clone().try_get_matches_from(["x", value]).is_ok();
-                let plain: Vec<_> = ["2", "30s", "json", "error", "bash", "hup"]
+                let plain: Vec<_> = ["2", "30s", "json", "error", "bash", "hup", "eviction"]
                     .into_iter()
                     .filter(|value| accepts(value))
                     .collect();

@@ -54,11 +54,11 @@ pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, LockDurations, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
-pub(crate) use finding::CLOCK_ADVICE;
 #[cfg(feature = "redis")]
 pub(crate) use finding::ON_KEYS;
 #[cfg(feature = "etcd")]
 pub(crate) use finding::unreachable_advice;
+pub(crate) use finding::{CLOCK_ADVICE, Code, CodedKind};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
 pub(crate) use forecast::{Expiring, Forecast, Hazard, Level};
 pub(crate) use notice::ReplyNotice;

@@ -1,12 +1,14 @@
 //! `redlock doctor`: examines the nodes, and says what is wrong with them and what to do about it.
 
 mod attempt;
+mod codes;
 mod files;
 mod markers;
 mod restart;
 mod space;
 mod text;
 mod trial;
+mod verdict;
 
 use std::io;
 use std::process::ExitCode;
@@ -22,17 +24,20 @@ use crate::listing;
 use crate::output;
 use crate::parse::Lenient;
 use crate::readiness;
-use crate::source::{LockSource, variables};
+use crate::source::LockSource;
+use crate::source::variables::{self, Ignored};
 use crate::terminal::{self, Colours};
 use attempt::Attempt;
+use codes::IgnorableCode;
+use verdict::Verdict;
 
 /// Check the nodes, and report problems and how to fix them
 ///
 /// Checks how each node is configured, and whether the nodes are consistent with each other.
-/// Findings are listed with advice, most severe first, followed by the impact of restarting each
-/// node and how to avoid it. The last line shows whether a lock can be acquired now, and if not,
-/// why. Settings that this user may not read are reported as unknown. Without --try the command
-/// does not modify keys or settings, so you can run it at any time.
+/// Findings are listed with a code and advice, most severe first, followed by the impact of
+/// restarting each node and how to avoid it. The last line shows whether a lock can be acquired
+/// now, and if not, why. Settings that this user may not read are reported as unknown. Without
+/// --try the command does not modify keys or settings, so you can run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the clients' configuration, because the checks use its TTL, maxExpiration, trustAof and node timeout.
@@ -40,10 +45,11 @@ Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODE
 Examples:
   redlock doctor --config etc/etc.toml
   redlock doctor --nodes redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3 --fail-on error
+  redlock doctor --ignore single-server --ignore restart-loses-locks
   redlock doctor --try
   redlock doctor --json
 
-Exit codes: 0 nothing to do, 1 errors or warnings were found (see --fail-on), or no lock can be acquired now, 64 usage, \
+Exit codes: 0 nothing to do, 1 errors or warnings were found (see --fail-on and --ignore), or no lock can be acquired now, 64 usage, \
 69 too few nodes reply, 78 the configuration is wrong or missing, or a setting keeps too many nodes from being used")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -54,6 +60,12 @@ pub(crate) struct Args {
     /// The lowest severity that makes the command fail. Clients refuse to start on errors
     #[arg(long, value_name = "SEVERITY", value_parser = Lenient(clap::value_parser!(Threshold)), default_value = "warning")]
     fail_on: Threshold,
+    /// Do not fail because of findings with this code, such as single-server. Can be repeated
+    ///
+    /// The report shows each finding's code in square brackets. An ignored finding is still shown,
+    /// and marked. The command still fails if its last line says that locks do not work.
+    #[arg(long, value_name = "CODE", value_parser = Lenient(IgnorableCode), value_delimiter = ',', hide_possible_values = true)]
+    ignore: Vec<String>,
     /// Also acquire and release a lock under a dedicated name, and test renewal, wake-ups, the wait
     /// queue and a shared lock on each node
     #[arg(long = "try")]
@@ -118,7 +130,8 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
     findings.extend(nodes.iter().filter_map(|node| space::finding(node.address())));
     if has_none_to_spare(&readiness) {
         let advice = "bring the other nodes back, and do not restart any until `redlock wait` returns";
-        findings.push(warning(format!("no node to spare: {readiness}"), advice));
+        let what = format!("no node to spare: {readiness}");
+        findings.push(codes::finding(codes::NO_SPARE_NODE, Severity::Warning, None, what, Some(advice)));
     }
 
     for finding in findings {
@@ -132,13 +145,13 @@ fn is_unusable(node: Option<&str>, report: &Report) -> bool {
     of_node.any(|found| matches!(found.kind, FindingKind::Unusable { .. }))
 }
 
-fn print_text(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) {
+fn print_text(report: &Report, ignored: &[String], verdict: &Verdict, attempt: Option<&Attempt>) {
     let out = io::stdout();
     let colours = Colours::of(&out);
     let width = Some(text::width(&out));
 
-    let report_text = text::report(report, colours, width);
-    let summary = text::summary(report, readiness, attempt, colours, width);
+    let report_text = text::report(report, ignored, colours, width);
+    let summary = colours.paint(verdict.tone, terminal::wrap(&verdict.text, width, ""));
     let attempt = attempt.map(|attempt| terminal::wrap(&attempt.sentence(), width, "       ") + "\n");
     output::print(format_args!("{report_text}\n{}{summary}\n", attempt.unwrap_or_default()));
 }
@@ -146,13 +159,6 @@ fn print_text(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>)
 /// Whether faults have left exactly a quorum.
 fn has_none_to_spare(readiness: &Readiness) -> bool {
     readiness.is_ready() && !readiness.obstacles.is_empty() && readiness.granting() == readiness.quorum.size()
-}
-
-fn warning(what: String, advice: &str) -> Finding {
-    Finding::new(
-        None,
-        FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) },
-    )
 }
 
 impl Args {
@@ -172,15 +178,20 @@ impl Args {
         for finding in attempt.iter().flat_map(Attempt::findings) {
             report.add(finding);
         }
-        for (what, advice) in variables::ignored() {
-            report.add(warning(what, advice));
+        for Ignored { what, advice, severity } in variables::ignored() {
+            report.add(codes::finding(codes::UNUSED_SETTING, severity, None, what, Some(advice)));
         }
 
-        let diagnosis = diagnose(&report, &readiness, self.fail_on.into());
+        // The statement that locks do not work cannot be ignored, and neither can its causes.
+        let verdict = Verdict::of(&report, &readiness, attempt.as_ref());
+        let accepted = if verdict.locks_work { &self.ignore[..] } else { &[] };
+        let diagnosis = diagnose(&report, &readiness, self.fail_on.into(), accepted);
+
         if self.json {
-            output::line(format_args!("{:#}", to_json(&report, &readiness, diagnosis, attempt.as_ref())));
+            let json = to_json(&report, &self.ignore, &readiness, diagnosis, attempt.as_ref());
+            output::line(format_args!("{json:#}"));
         } else {
-            print_text(&report, &readiness, attempt.as_ref());
+            print_text(&report, &self.ignore, &verdict, attempt.as_ref());
         }
 
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
@@ -199,15 +210,16 @@ impl Args {
 /// follow from findings, or from the node's [`markers`].
 fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
     let ObstacleKind::Failed(error) = &obstacle.kind else { return None };
-    if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock) {
-        return None;
-    }
+    let code = match error.kind {
+        NodeErrorKind::Foreign => codes::UNUSABLE,
+        NodeErrorKind::Clock => codes::CLOCK_OFFSET,
+        _ => return None,
+    };
     if report.findings().iter().any(|found| explains(found, &obstacle.node, error)) {
         return None;
     }
 
-    let kind = FindingKind::Other { severity: Severity::Warning, what: error.detail.clone(), advice: None };
-    Some(Finding::new(Some(Arc::clone(&obstacle.node)), kind))
+    Some(codes::finding(code, Severity::Warning, Some(&obstacle.node), error.detail.clone(), None))
 }
 
 /// Whether a finding is the cause of this node's error.
@@ -222,7 +234,11 @@ fn explains(found: &Finding, node: &Arc<str>, error: &NodeError) -> bool {
     }
 }
 
-fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity) -> Diagnosis {
+fn is_ignored(finding: &Finding, ignored: &[String]) -> bool {
+    ignored.iter().any(|code| code == finding.code())
+}
+
+fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity, ignored: &[String]) -> Diagnosis {
     let findings = report.findings();
     if findings.iter().any(|found| matches!(found.kind, FindingKind::NoQuorum { .. })) {
         let has_unreachable =
@@ -232,14 +248,21 @@ fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity) -> Diag
 
     // New nodes are not ready either, but nothing is wrong with them.
     let has_outage = !readiness.is_ready() && !readiness.is_new();
-    if has_outage || report.worst() >= threshold {
+    let is_failure = |found: &Finding| found.severity() >= threshold && !is_ignored(found, ignored);
+    if has_outage || findings.iter().any(is_failure) {
         return Diagnosis::Bad;
     }
 
     Diagnosis::Good
 }
 
-fn to_json(report: &Report, readiness: &Readiness, diagnosis: Diagnosis, attempt: Option<&Attempt>) -> Value {
+fn to_json(
+    report: &Report,
+    ignored: &[String],
+    readiness: &Readiness,
+    diagnosis: Diagnosis,
+    attempt: Option<&Attempt>,
+) -> Value {
     let quorum = report.quorum();
     let finding = |finding: &Finding| {
         json!({
@@ -247,6 +270,8 @@ fn to_json(report: &Report, readiness: &Readiness, diagnosis: Diagnosis, attempt
             "severity": finding.severity().to_string(),
             "found": finding.kind.to_string(),
             "advice": finding.advice(),
+            "code": finding.code(),
+            "ignored": is_ignored(finding, ignored),
         })
     };
     json!({

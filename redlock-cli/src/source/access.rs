@@ -5,6 +5,7 @@ use std::env;
 use std::ffi::OsString;
 
 use redlock::config::Reader;
+use redlock::preflight::Severity;
 use redlock::{LocksBuilder, TlsFiles};
 
 use super::Source;
@@ -136,7 +137,8 @@ fn password() -> Option<String> {
 
 fn ignored_if_set(name: &str, condition: &str, advice: &'static str) -> Option<Ignored> {
     non_blank_variable(name)?;
-    Some((format!("{name} is set, but has no effect {condition}"), advice))
+    let what = format!("{name} is set, but has no effect {condition}");
+    Some(Ignored { what, advice, severity: Severity::Warning })
 }
 
 fn non_blank_variable(name: &str) -> Option<OsString> {

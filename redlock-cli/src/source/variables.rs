@@ -4,11 +4,18 @@
 use std::env;
 use std::sync::{Once, OnceLock};
 
+use redlock::preflight::Severity;
+
 use crate::log;
 
-/// A sentence about a variable that has no effect, and the advice. Both omit the value, which may
-/// be a secret.
-pub(crate) type Ignored = (String, &'static str);
+/// A variable that has no effect. The texts omit its value, which may be a secret.
+#[derive(Clone)]
+pub(crate) struct Ignored {
+    pub(crate) what: String,
+    pub(crate) advice: &'static str,
+    /// The severity of its finding in `doctor`.
+    pub(crate) severity: Severity,
+}
 
 /// The keys of the configuration that have no variable, and other usual names for settings.
 const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADDRS ALLOW_EVICTION CERT_FILE \
@@ -17,10 +24,21 @@ const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADD
     SENTINEL_PASSWORD SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM \
     TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER WAIT_QUEUE";
 
-fn advice(name: &str) -> &'static str {
-    match name {
-        "REDLOCK_USER" => "rename it to REDLOCK_USERNAME",
-        "REDLOCK_MAX_TTL" => "rename it to REDLOCK_MAX_EXPIRATION",
+/// The names of the library's methods for settings that are called otherwise in a file. `doctor`
+/// only notes them, so that a scheduled check that passes with an earlier release still does.
+const METHODS: [(&str, &str); 3] = [
+    ("RENEW_AT_MOST", "unset it, and put renewLimit into a configuration file (--config)"),
+    ("RETRY_EVERY", "unset it, and put acquireInterval into a configuration file (--config)"),
+    (
+        "WAIT_AT_MOST",
+        "unset it, and pass -w to `run`, or put acquireTimeout into a configuration file (--config)",
+    ),
+];
+
+fn advice(setting: &str) -> &'static str {
+    match setting {
+        "USER" => "rename it to REDLOCK_USERNAME",
+        "MAX_TTL" => "rename it to REDLOCK_MAX_EXPIRATION",
         _ => "unset it, and put the setting into a configuration file (--config)",
     }
 }
@@ -35,16 +53,22 @@ pub(crate) fn ignored() -> Vec<Ignored> {
 
     let mut ignored = Vec::new();
     for setting in settings {
-        let name = format!("REDLOCK_{setting}");
-        if env::var_os(&name).is_some() {
-            ignored.push((format!("{name} is set, but has no effect"), advice(&name)));
-        }
+        ignored.extend(if_set(setting, advice(setting), Severity::Warning));
+    }
+    for (method, advice) in METHODS {
+        ignored.extend(if_set(method, advice, Severity::Note));
     }
 
     if let Some(unused) = UNUSED.get() {
         ignored.extend_from_slice(unused);
     }
     ignored
+}
+
+fn if_set(setting: &str, advice: &'static str, severity: Severity) -> Option<Ignored> {
+    let name = format!("REDLOCK_{setting}");
+    env::var_os(&name)?;
+    Some(Ignored { what: format!("{name} is set, but has no effect"), advice, severity })
 }
 
 static UNUSED: OnceLock<Vec<Ignored>> = OnceLock::new();
@@ -59,7 +83,7 @@ static WARNED: Once = Once::new();
 /// Warns of them, unless they were reported already.
 pub(super) fn warn() {
     WARNED.call_once(|| {
-        ignored().iter().for_each(|(what, advice)| log::warn(format_args!("{what}; {advice}")))
+        ignored().iter().for_each(|Ignored { what, advice, .. }| log::warn(format_args!("{what}; {advice}")))
     });
 }
 

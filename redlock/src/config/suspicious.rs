@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
 use crate::api::builder::NodeConfig;
+use crate::node::Code;
 use crate::telemetry::events;
 
 const PORT_ADVICE: &str = "repeat the host for each port, as in HOST:7001,HOST:7002";
@@ -19,17 +20,22 @@ pub(super) fn warn(nodes: &[NodeConfig]) {
     let mut warnings = BTreeSet::new();
     for node in nodes {
         for port in ports_as_hosts(&node.address()) {
-            warnings.insert((format!("{port} is used as a host name, but looks like a port"), PORT_ADVICE));
+            let finding = format!("{port} is used as a host name, but looks like a port");
+            warnings.insert((finding, Code::SuspiciousHost, PORT_ADVICE));
         }
         for (setting, text) in node.location() {
             if let Some(damage) = damage(text) {
-                warnings.insert((format!("the {setting} {text:?} {damage}"), LOCATION_ADVICE));
+                warnings.insert((
+                    format!("the {setting} {text:?} {damage}"),
+                    Code::SuspiciousLocation,
+                    LOCATION_ADVICE,
+                ));
             }
         }
     }
 
-    for (finding, advice) in warnings {
-        events::preflight_warning("", &finding, advice);
+    for (finding, code, advice) in warnings {
+        events::preflight_warning("", code.name(), &finding, advice);
     }
 }
 

@@ -1,5 +1,7 @@
 //! The findings of checks on one node or on all nodes, with severity and advice.
 
+mod code;
+mod coded;
 mod display;
 
 use std::fmt;
@@ -8,6 +10,9 @@ use std::time::Duration;
 
 use super::{Cause, NodeError};
 use crate::id::Readable;
+
+pub(crate) use code::Code;
+pub(crate) use coded::CodedKind;
 
 /// The severity of a finding. The order is ascending, so the worst is the greatest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,6 +55,8 @@ pub struct Finding {
     pub node: Option<Arc<str>>,
     /// The finding.
     pub kind: FindingKind,
+    /// The code, if the kind is [`FindingKind::Other`].
+    pub(crate) other_code: &'static str,
     /// Replaces the advice of the kind, if that does not fit the client's settings.
     pub(crate) fitted_advice: Option<String>,
     /// Whether a client starts without mentioning this warning, even in strict mode.
@@ -57,9 +64,42 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// Every [code](Self::code) that this version of the library reports or logs, on any store.
+    /// Later versions may add more.
+    pub const CODES: &'static [&'static str] = Code::NAMES;
+
     /// A finding about one node, or about all of them together with `None`.
     pub fn new(node: Option<Arc<str>>, kind: FindingKind) -> Self {
-        Self { node, kind, fitted_advice: None, is_tolerated: false }
+        Self { node, kind, other_code: Code::Other.name(), fitted_advice: None, is_tolerated: false }
+    }
+
+    /// Gives a [`FindingKind::Other`] its own [code](Self::code). Every other kind keeps the code
+    /// that it has.
+    #[must_use]
+    pub fn with_code(self, code: &'static str) -> Self {
+        Self { other_code: code, ..self }
+    }
+
+    /// The name of the finding's cause, such as `single-server` or `certificate-expires`.
+    ///
+    /// Unlike the text, a code stays the same in later versions. One cause has the same code on
+    /// every store, whatever its severity. `docs/runbook.md` lists the codes with their remedies.
+    /// A [`FindingKind::Other`] that you construct has the code `other`.
+    ///
+    /// ```
+    /// use redlock::preflight::{Finding, Report, Severity};
+    ///
+    /// /// The problems that this deployment has not accepted.
+    /// fn unexpected(report: &Report) -> Vec<&Finding> {
+    ///     let problems = report.findings().iter().filter(|found| found.severity() >= Severity::Warning);
+    ///     problems.filter(|found| found.code() != "single-server").collect()
+    /// }
+    /// ```
+    pub fn code(&self) -> &'static str {
+        match Code::of(&self.kind) {
+            Code::Other => self.other_code,
+            code => code.name(),
+        }
     }
 
     /// How bad it is.
@@ -277,7 +317,7 @@ pub enum FindingKind {
         /// The addresses of these nodes.
         nodes: Vec<Arc<str>>,
     },
-    /// A finding that is specific to this kind of node.
+    /// A finding without a variant of its own. [`Finding::code`] tells such findings apart.
     Other {
         /// How bad it is.
         severity: Severity,
@@ -500,6 +540,17 @@ fn acl_rules(missing: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn own() -> FindingKind {
+        FindingKind::Other { severity: Severity::Warning, what: "is on fire".to_owned(), advice: None }
+    }
+
+    #[test]
+    fn only_a_finding_without_a_variant_takes_a_code() {
+        assert_eq!(Finding::new(None, own()).code(), "other");
+        assert_eq!(Finding::new(None, own()).with_code("fire").code(), "fire");
+        assert_eq!(Finding::new(None, FindingKind::SingleNode).with_code("fire").code(), "single-server");
+    }
 
     #[test]
     fn advice_is_the_command_that_grants_missing_permissions() {

@@ -4,8 +4,8 @@
     allow(dead_code, reason = "not every store has limits and certificates")
 )]
 
-use super::FindingKind;
 use super::examination::Diagnosis;
+use super::{CodedKind, FindingKind};
 
 /// Something that will stop locks if nobody acts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,15 +57,15 @@ pub(crate) struct Forecast {
     pub(crate) hazard: Hazard,
     pub(crate) level: Level,
     /// The warning, if the level is above the threshold.
-    pub(crate) finding: Option<FindingKind>,
+    pub(crate) finding: Option<CodedKind>,
     /// Replaces the general advice on the finding.
     pub(crate) fitted_advice: Option<&'static str>,
 }
 
 impl Forecast {
     /// Discards `finding` if the level is below the threshold.
-    pub(crate) fn new(hazard: Hazard, level: Level, finding: FindingKind) -> Self {
-        Self { hazard, level, finding: level.is_above().then_some(finding), fitted_advice: None }
+    pub(crate) fn new(hazard: Hazard, level: Level, finding: impl Into<CodedKind>) -> Self {
+        Self { hazard, level, finding: level.is_above().then(|| finding.into()), fitted_advice: None }
     }
 
     pub(crate) fn harmless(hazard: Hazard) -> Self {
@@ -81,8 +81,7 @@ impl Forecast {
     pub(crate) fn name_server(&mut self, address: &str) {
         let Some(finding) = &mut self.finding else { return };
 
-        let what = format!("{address}: {finding}");
-        *finding = FindingKind::Other { severity: finding.severity(), what, advice: finding.advice() };
+        *finding = finding.reworded(finding.severity(), format!("{address}: {finding}"));
     }
 
     pub(crate) fn advice(&self) -> Option<String> {
@@ -96,7 +95,7 @@ impl Forecast {
 pub(crate) struct Expiring {
     /// The warnings from the latest handshakes. Only operators get them, so they stop no strict
     /// client.
-    pub(crate) findings: Vec<FindingKind>,
+    pub(crate) findings: Vec<CodedKind>,
     /// The check for a running client, whose connections can be older than the certificates.
     pub(crate) recheck: Option<Diagnosis<Forecast>>,
 }

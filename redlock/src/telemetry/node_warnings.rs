@@ -107,6 +107,7 @@ impl Warning {
             events::node_needs_attention(
                 node,
                 reason,
+                finding.code.name(),
                 &finding.to_string(),
                 &forecast.advice().unwrap_or_default(),
             );

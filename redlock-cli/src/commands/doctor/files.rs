@@ -5,16 +5,15 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use redlock::preflight::{Finding, FindingKind, Severity};
+use redlock::preflight::{Finding, Severity};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
+use super::codes;
+
 /// How many files a finding names.
 const MAX_NAMED_FILES: usize = 5;
-
-/// Precedes the command that mends the files.
-pub(super) const RUN_AS_ROOT: &str = "run as root:";
 
 /// The path of the node with this address, if it is a directory.
 pub(super) fn directory(address: &str) -> Option<PathBuf> {
@@ -54,8 +53,13 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
     };
     let names = names.join(", ");
     let what = format!("user {user} cannot use {names}{more}, so locks that need them fail{condition}");
-    let kind = FindingKind::Other { severity, what, advice: Some(remedy(&directory, &top)) };
-    Some(Finding::new(Some(address.into()), kind))
+    Some(codes::finding(
+        codes::FILE_PERMISSIONS,
+        severity,
+        Some(address),
+        what,
+        Some(&remedy(&directory, &top)),
+    ))
 }
 
 /// The command that opens all files to those who may write to the directory. `top` describes the
@@ -65,7 +69,7 @@ fn remedy(directory: &Path, top: &Metadata) -> String {
     let classes = [(0o200, "u"), (0o020, "g"), (0o002, "o")];
     let users: String =
         classes.iter().filter(|(write, _)| top.mode() & write != 0).map(|(_, class)| *class).collect();
-    format!("{RUN_AS_ROOT} chown -hR {}:{} {path} && chmod -R {users}+rwX {path}", top.uid(), top.gid())
+    format!("run as root: chown -hR {}:{} {path} && chmod -R {users}+rwX {path}", top.uid(), top.gid())
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {

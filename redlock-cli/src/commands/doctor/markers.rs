@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use redlock::node::{MemoryStatus, Node, Stage};
-use redlock::preflight::{Finding, FindingKind, Severity};
+use redlock::preflight::{Finding, Severity};
 
+use super::codes;
 use crate::listing;
 
 /// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details
@@ -16,14 +17,13 @@ pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> 
 }
 
 fn finding(node: &dyn Node, has_markers: bool, is_brief: bool) -> Option<Finding> {
-    let (severity, advice) = judge(node.standing(), has_markers)?;
+    let (code, severity, advice) = judge(node.standing(), has_markers)?;
     let what = match brief(node.standing(), has_markers) {
         Some(text) if is_brief => text.to_owned(),
         _ => listing::describe(node.standing(), node.clock()),
     };
 
-    let advice = advice.map(str::to_owned);
-    Some(Finding::new(Some(node.address().into()), FindingKind::Other { severity, what, advice }))
+    Some(codes::finding(code, severity, Some(node.address()), what, advice))
 }
 
 /// The short text of a normal state: a new fleet, or a fully admitted node.
@@ -37,18 +37,21 @@ fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
     }
 }
 
-/// The severity and the advice. A node without a marker is normal only in a fleet that was never
-/// used.
-fn judge(status: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
+/// The code, the severity and the advice. A node without a marker is normal only in a fleet that
+/// was never used.
+fn judge(status: MemoryStatus, has_markers: bool) -> Option<(&'static str, Severity, Option<&'static str>)> {
     const WAIT: &str = "keep the other nodes up until `redlock wait` returns, and find out whether this one \
          was restarted, flushed or promoted";
     Some(match status {
-        MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
+        MemoryStatus::Marked(marker) if marker.floor.is_some() => (codes::ADMITTED, Severity::Good, None),
         MemoryStatus::Unmarked(None) if !has_markers => (
+            codes::NEW_NODE,
             Severity::Note,
             Some("run `redlock wait`, or the first client will wait for maxExpiration (30 s by default)"),
         ),
-        MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => (Severity::Warning, Some(WAIT)),
+        MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => {
+            (codes::QUARANTINE, Severity::Warning, Some(WAIT))
+        }
         // The node keeps no marker, or another finding says what is wrong with it.
         _ => return None,
     })
@@ -66,7 +69,7 @@ mod tests {
     fn data_loss_warns_but_a_new_fleet_does_not() {
         let config = NodeSetConfig::new(1, 0, 3, 2, Duration::from_secs(30));
         let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor));
-        let severity = |status, has_markers| judge(status, has_markers).map(|(severity, _)| severity);
+        let severity = |status, has_markers| judge(status, has_markers).map(|(_, severity, _)| severity);
         assert_eq!(severity(marked(Some(1)), true), Some(Severity::Good));
         assert_eq!(severity(marked(None), true), Some(Severity::Warning));
         assert_eq!(severity(MemoryStatus::Unmarked(Some(config)), true), Some(Severity::Warning));

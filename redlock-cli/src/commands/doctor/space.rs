@@ -3,10 +3,10 @@
 //! This is no preflight check of the library: a strict client would refuse to start, and so never
 //! free any space.
 
-use redlock::preflight::{Finding, FindingKind, Report, Severity};
+use redlock::preflight::{Finding, Report, Severity};
 use rustix::fs::statvfs;
 
-use super::files;
+use super::{codes, files};
 
 /// A new file has two names for a moment, and tmpfs counts an inode for each.
 const MIN_INODES: u64 = 2;
@@ -29,12 +29,10 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
     };
 
     let what = format!("its file system is full: it has no {resource} left for a new lock");
-    let kind = FindingKind::Other { severity: Severity::Warning, what, advice: Some(ADVICE.to_owned()) };
-    Some(Finding::new(Some(address.into()), kind))
+    Some(codes::finding(codes::DIRECTORY_FULL, Severity::Warning, Some(address), what, Some(ADVICE)))
 }
 
 /// Whether the report has such a finding.
 pub(super) fn is_reported(report: &Report) -> bool {
-    let mut kinds = report.findings().iter().map(|finding| &finding.kind);
-    kinds.any(|kind| matches!(kind, FindingKind::Other { advice: Some(advice), .. } if advice == ADVICE))
+    report.findings().iter().any(|finding| finding.code() == codes::DIRECTORY_FULL)
 }

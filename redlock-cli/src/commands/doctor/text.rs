@@ -2,13 +2,10 @@
 
 use std::{env, io};
 
-use redlock::Readiness;
-use redlock::preflight::{Report, Severity};
+use redlock::preflight::{Finding, Report, Severity};
 
-use super::attempt::{self, Attempt};
-use super::{files, restart, space};
+use super::{codes, restart};
 use crate::hints;
-use crate::readiness;
 use crate::terminal::{self, Colours, Tone, wrap};
 
 /// Continued lines are indented to the text behind the severity, and continued advice to the text
@@ -23,9 +20,12 @@ pub(super) fn width(out: &io::Stdout) -> usize {
 }
 
 /// The library's text and the cost of a restart, wrapped to the terminal and with coloured
-/// severities.
-pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) -> String {
+/// severities. Findings with an `ignored` code are marked.
+pub(super) fn report(report: &Report, ignored: &[String], colours: Colours, width: Option<usize>) -> String {
     let mut text = report.to_string() + &restart::text(report);
+    for code in ignored {
+        text = text.replace(&format!(" [{code}]\n"), &format!(" [{code}] (ignored)\n"));
+    }
     for hint in hints::for_text(&text) {
         text.extend(["note     ", &hint, "\n"]);
     }
@@ -38,7 +38,8 @@ pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) ->
         None => text,
     };
 
-    let wrapped: String = text.lines().map(|line| wrap_line(line, width) + "\n").collect();
+    let commands = shell_commands(report);
+    let wrapped: String = text.lines().map(|line| wrap_line(line, &commands, width) + "\n").collect();
 
     let mut painted = String::new();
     for (index, line) in wrapped.lines().enumerate() {
@@ -50,9 +51,15 @@ pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) ->
     painted
 }
 
-fn wrap_line(line: &str, width: Option<usize>) -> String {
+/// The advice that is one long command for a shell.
+fn shell_commands(report: &Report) -> Vec<String> {
+    let findings = report.findings().iter().filter(|finding| finding.code() == codes::FILE_PERMISSIONS);
+    findings.filter_map(Finding::advice).collect()
+}
+
+fn wrap_line(line: &str, commands: &[String], width: Option<usize>) -> String {
     // A broken command could not be pasted.
-    if line.contains(files::RUN_AS_ROOT) {
+    if commands.iter().any(|command| line.ends_with(command)) {
         return line.to_owned();
     }
 
@@ -84,61 +91,4 @@ fn tone(word: &str) -> Option<Tone> {
         (Severity::Note, Tone::Faint),
     ];
     tones.into_iter().find_map(|(severity, tone)| (severity.to_string() == word).then_some(tone))
-}
-
-/// The last sentence: whether locks work.
-pub(super) fn summary(
-    report: &Report,
-    readiness: &Readiness,
-    attempt: Option<&Attempt>,
-    colours: Colours,
-    width: Option<usize>,
-) -> String {
-    let (tone, text) = verdict(report, readiness, attempt);
-    colours.paint(tone, wrap(&text, width, ""))
-}
-
-/// The most urgent statement: first about the nodes, then about the trial, and then about lesser
-/// findings.
-fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> (Tone, String) {
-    const NOT_FIT: &str = "Not fit for locks: see the errors.";
-
-    let worst = report.worst();
-    if worst == Severity::Error && (readiness.start_error.is_some() || readiness.is_new()) {
-        return (Tone::Bad, NOT_FIT.to_owned());
-    }
-    if !readiness.is_ready() && !readiness.is_new() {
-        return (Tone::Bad, readiness::sentence(readiness));
-    }
-    if worst == Severity::Warning && readiness.is_new() {
-        return (Tone::Warning, "Run `redlock wait` next; see the warnings.".to_owned());
-    }
-    if worst == Severity::Warning && space::is_reported(report) {
-        return (Tone::Bad, "A directory is full, so locks can fail: see the warnings.".to_owned());
-    }
-
-    if attempt.and_then(Attempt::error).is_some() {
-        return (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned());
-    }
-    let failed = attempt.map(Attempt::failed).unwrap_or_default();
-    if !failed.is_empty() {
-        let text =
-            format!("A plain lock can be acquired, but these features failed: {}.", attempt::names(&failed));
-        return (Tone::Bad, text);
-    }
-
-    let (tone, text) = match worst {
-        // The node with the error still votes, as behind a load balancer.
-        Severity::Error if readiness.obstacles.is_empty() => (Tone::Bad, NOT_FIT),
-        Severity::Error => {
-            (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.")
-        }
-        Severity::Warning if super::has_none_to_spare(readiness) => {
-            (Tone::Warning, "Locks work, but the next failure stops them.")
-        }
-        Severity::Warning => (Tone::Warning, "Locks work; see the warnings."),
-        Severity::Unknown => (Tone::Good, "No problem was found, but some settings could not be read."),
-        _ => (Tone::Good, "All checks passed."),
-    };
-    (tone, text.to_owned())
 }

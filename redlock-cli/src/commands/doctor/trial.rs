@@ -11,8 +11,10 @@ use redlock::node::{
     AcquireRequest, Blocker, ExtendRequest, Fence, Grant, LockMode, Node, NodeError, NodeFuture, QueuePlace,
     Raise, RefusalReason, ReleaseRequest, Reply, Ticket, Watch,
 };
-use redlock::preflight::{Finding, FindingKind, Severity};
+use redlock::preflight::{Finding, Severity};
 use redlock::{Instant, LockName, OwnerToken, Ttl};
+
+use super::codes;
 
 /// The longest wait for a reply or a notification.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -73,21 +75,27 @@ impl Outcome {
     /// The finding for a failure.
     pub(super) fn finding(&self) -> Option<Finding> {
         let why = self.result.as_ref().err()?;
-        let (severity, effect, otherwise) = match self.feature {
-            Feature::Renewal => {
-                (Severity::Error, "a renewal failed, so holders can lose their locks", "replace the node")
-            }
+        let (code, severity, effect, otherwise) = match self.feature {
+            Feature::Renewal => (
+                codes::RENEWAL_FAILS,
+                Severity::Error,
+                "a renewal failed, so holders can lose their locks",
+                "replace the node",
+            ),
             Feature::Wakeups => (
+                codes::WAKEUPS_FAIL,
                 Severity::Warning,
                 "wake-ups failed, so waiters poll",
                 "expect waiters to get the lock later, and in any order",
             ),
             Feature::Queue => (
+                codes::QUEUE_FAILS,
                 Severity::Warning,
                 "the wait queue failed, so waiters can fail or lose their turn",
                 "set waitQueue = false and ignore this warning",
             ),
             Feature::Shared => (
+                codes::SHARED_LOCK_FAILS,
                 Severity::Error,
                 "the test of a shared lock failed, so readers can lose their locks",
                 "avoid shared locks",
@@ -95,8 +103,7 @@ impl Outcome {
         };
         let advice =
             format!("check the user's permissions, the server and any proxy in front of it, or {otherwise}");
-        let kind = FindingKind::Other { severity, what: format!("{effect}: {why}"), advice: Some(advice) };
-        Some(Finding::new(Some(Arc::clone(&self.node)), kind))
+        Some(codes::finding(code, severity, Some(&self.node), format!("{effect}: {why}"), Some(&advice)))
     }
 }
 

@@ -124,6 +124,8 @@ const DOCTOR: &[(&str, &str)] = &[
     ("findings[].severity", "good, note, unknown, warning or error"),
     ("findings[].found", "what was found"),
     ("findings[].advice", "what to do"),
+    ("findings[].code", "the stable name of its cause, such as single-server"),
+    ("findings[].ignored", "whether --ignore names that code"),
     ("readiness.ready", "whether a quorum of nodes would grant a lock now"),
     ("readiness.granting", "how many nodes would"),
     ("readiness.ready_in_ms", "when enough of them will, if they recover by themselves"),

@@ -138,8 +138,8 @@ impl LocksBuilder {
             for error in restart_guard.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
-            for kind in restart_guard.roster_findings(nodes) {
-                report.add(Finding::new(None, kind));
+            for finding in restart_guard.roster_findings(nodes) {
+                report.add(finding.about(None));
             }
             report = report.hindered_by(restart_guard.assess(&*env, nodes).await);
         }

@@ -4,8 +4,9 @@
 //! keys that contain them.
 
 use super::{LocksBuilder, NodeConfig};
-use crate::api::preflight::{Finding, FindingKind, Report, Severity};
+use crate::api::preflight::Report;
 use crate::backend::common::typos;
+use crate::node::Code;
 
 impl LocksBuilder {
     pub(super) fn add_look_alike_warnings(&self, report: &mut Report) {
@@ -15,9 +16,7 @@ impl LocksBuilder {
         for what in problems {
             let advice = "clients with and without that character use different locks, and do not exclude \
                           each other; stop the clients that have it, and retype the setting";
-            let kind =
-                FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) };
-            report.add(Finding::new(None, kind));
+            report.add(Code::LookAlikeCharacter.warning(what).with_advice(advice).about(None));
         }
     }
 }

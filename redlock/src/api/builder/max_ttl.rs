@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{BuildError, LocksBuilder};
 use crate::api::error::TTL_ADVICE;
 use crate::engine::settings::Settings;
-use crate::node::{MemoryStatus, Node};
+use crate::node::{Code, MemoryStatus, Node};
 use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 use crate::telemetry::events;
 
@@ -52,5 +52,5 @@ pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node
     let finding = format!(
         "with a TTL of {ttl:?}, a new or restarted node cannot grant locks for {max:?} (maxExpiration)"
     );
-    events::preflight_warning("", &finding, TTL_ADVICE);
+    events::preflight_warning("", Code::LongQuarantine.name(), &finding, TTL_ADVICE);
 }

@@ -6,7 +6,8 @@
 //! plain text. This applies to every store.
 
 use super::{LocksBuilder, NodeConfig};
-use crate::api::preflight::{Finding, FindingKind, Report, Severity};
+use crate::api::preflight::Report;
+use crate::node::Code;
 
 impl LocksBuilder {
     /// Guesses the scheme that the user may have forgotten on some nodes. This is a TLS scheme if
@@ -58,11 +59,11 @@ impl LocksBuilder {
         let Some(scheme) = self.tls_scheme() else { return };
         for mut node in self.node_configs() {
             if node.scheme() == Some("redis") {
-                let what = "is configured without TLS, although other nodes of the list have it".to_owned();
+                let what = "is configured without TLS, although other nodes of the list have it";
                 let advice =
                     format!("enable TLS on every server, and repeat the scheme: {scheme}://A,{scheme}://B");
-                let kind = FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice) };
-                report.add(Finding::new(Some(node.address().into()), kind));
+                let finding = Code::MixedSchemes.warning(what).with_advice(advice);
+                report.add(finding.about(Some(node.address().into())));
             }
         }
     }

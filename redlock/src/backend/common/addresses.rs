@@ -13,7 +13,7 @@ use super::endpoint::Endpoint;
 use super::failure::Failure;
 use crate::compact::{boxed, join_all};
 use crate::env::lock;
-use crate::node::{FindingKind, NodeErrorKind, Severity};
+use crate::node::{Code, CodedKind, NodeErrorKind, Severity};
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
 use crate::telemetry::events;
@@ -94,7 +94,7 @@ pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'static>(
     wording: &Wording,
     addresses: &'a [Endpoint],
     identify: impl Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Send + Sync + 'a,
-) -> Vec<FindingKind> {
+) -> Vec<CodedKind> {
     let identify =
         move |address, target| boxed(identify(address, target).map(|store| store.map(AnyStore::of)));
     compare_stores(dialer, wording, addresses, &identify).await
@@ -130,7 +130,7 @@ fn compare_stores<'a: 'b, 'b>(
     wording: &'b Wording,
     addresses: &'a [Endpoint],
     identify: &'b Identify<'a>,
-) -> BoxFuture<'b, Vec<FindingKind>> {
+) -> BoxFuture<'b, Vec<CodedKind>> {
     Box::pin(async move {
         let findings = compare_once(dialer, wording, addresses, identify).await;
         if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
@@ -148,7 +148,7 @@ async fn compare_once<'a>(
     wording: &Wording,
     addresses: &'a [Endpoint],
     identify: &Identify<'a>,
-) -> Vec<FindingKind> {
+) -> Vec<CodedKind> {
     let samples = join_all(addresses.iter().map(|address| sample(dialer, address, identify))).await;
 
     let mut findings = Vec::new();
@@ -224,45 +224,45 @@ async fn identify_repeatedly<'a>(
     Sample { is_incomplete: replies.len() < count, replies }
 }
 
-fn unchecked(address: &Endpoint, replies: usize) -> FindingKind {
-    FindingKind::Other {
-        severity: Severity::Unknown,
-        what: format!(
+fn unchecked(address: &Endpoint, replies: usize) -> CodedKind {
+    Code::AddressUnchecked
+        .unknown(format!(
             "{address} identified its store on only {replies} of {CONNECTIONS} connections, so there may be \
              several stores behind it"
-        ),
-        advice: Some("check its load, its connection limit and any load balancer, and try again".to_owned()),
-    }
+        ))
+        .with_advice("check its load, its connection limit and any load balancer, and try again")
 }
 
-fn shared_address(wording: &Wording, address: &Endpoint) -> FindingKind {
+fn shared_address(wording: &Wording, address: &Endpoint) -> CodedKind {
     let stores = wording.stores;
-    error(
+    several_stores(
         format!("connections to {address} lead to different {stores}, which can each grant the same lock"),
         "use each server's own address, not a load balancer or a host name that several servers share",
     )
 }
 
-fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreement) -> Vec<FindingKind> {
+fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreement) -> Vec<CodedKind> {
     match agreement {
         Agreement::Undecided | Agreement::Unknown => Vec::new(),
         Agreement::Conflict { first, second } => {
-            vec![error(wording.describe_conflict(&addresses[*first], &addresses[*second]), wording.remedy)]
+            vec![several_stores(
+                wording.describe_conflict(&addresses[*first], &addresses[*second]),
+                wording.remedy,
+            )]
         }
         Agreement::Agreed { members, strays } => {
             let mut findings = Vec::new();
             for &stray in strays {
                 let what = wording.describe_stray(&addresses[stray], &addresses[members[0]]);
-                let advice = Some(STRAY_ADVICE.to_owned());
-                findings.push(FindingKind::Other { severity: Severity::Warning, what, advice });
+                findings.push(Code::StrayAddress.warning(what).with_advice(STRAY_ADVICE));
             }
             findings
         }
     }
 }
 
-fn error(what: String, advice: &str) -> FindingKind {
-    FindingKind::Other { severity: Severity::Error, what, advice: Some(advice.to_owned()) }
+fn several_stores(what: String, advice: &str) -> CodedKind {
+    Code::SeveralStores.error(what).with_advice(advice)
 }
 
 #[cfg(test)]
@@ -293,7 +293,7 @@ mod tests {
             Box::pin(std::future::ready(store.map(Store)))
         })
         .await;
-        findings.iter().map(FindingKind::severity).collect()
+        findings.iter().map(CodedKind::severity).collect()
     }
 
     #[tokio::test]

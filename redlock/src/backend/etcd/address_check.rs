@@ -11,7 +11,7 @@ use super::state::EtcdState;
 use crate::backend::common::addresses::compare_all;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
-use crate::node::{FindingKind, Severity};
+use crate::node::{CodedKind, Severity};
 use crate::protocol::safety::addresses::StoreIdentity;
 
 /// The identity of the cluster that one connection has reached.
@@ -30,7 +30,7 @@ impl StoreIdentity for Sample {
 }
 
 impl EtcdState {
-    pub(super) async fn check_addresses(self: Arc<Self>) -> Vec<FindingKind> {
+    pub(super) async fn check_addresses(self: Arc<Self>) -> Vec<CodedKind> {
         let admission = &self.ensemble.admission;
         let dialer = &self.ensemble.transport.dialer;
         let test = LeaseTest::new(&*self.env).ok();

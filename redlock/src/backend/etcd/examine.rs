@@ -18,7 +18,7 @@ use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::{
-    Effect, Examination, Expiring, FindingKind, Identity, NodeErrorKind, Severity, unreachable_advice,
+    Code, CodedKind, Effect, Examination, Expiring, FindingKind, Identity, NodeErrorKind, unreachable_advice,
 };
 
 /// The oldest version that is accepted.
@@ -101,10 +101,11 @@ impl EtcdState {
             None => FindingKind::Unreadable {
                 what: vec!["its version".to_owned(), "the size of its data".to_owned()],
                 reason: "this etcd shows its status to the root role only; locks do not need it".to_owned(),
-            },
+            }
+            .into(),
         };
         let durability = "a majority of the members writes each lock to disk before it is granted";
-        let mut findings = vec![version, other(Severity::Good, durability.to_owned(), None)];
+        let mut findings = vec![version, Code::Durable.good(durability)];
 
         let members = self.check_members(until, is_start, &mut findings);
         let (absent_members, permissions, alarms) =
@@ -115,7 +116,7 @@ impl EtcdState {
 
         let dialer = &self.ensemble.transport.dialer;
         if dialer.access.tls.is_some() {
-            findings.push(FindingKind::Encrypted);
+            findings.push(FindingKind::Encrypted.into());
         }
 
         let mut examination = Examination {
@@ -126,7 +127,7 @@ impl EtcdState {
             address_check: Some(diagnosis::on_io_thread(&self.env, &self, |state, _| {
                 Box::pin(state.check_addresses())
             })),
-            ..Examination::new(findings)
+            ..Examination::of(findings)
         };
 
         for _ in 0..ROUND_TRIPS {
@@ -141,15 +142,13 @@ impl EtcdState {
         Ok(examination)
     }
 
-    fn version(&self, status: &StatusResponse) -> FindingKind {
+    fn version(&self, status: &StatusResponse) -> CodedKind {
         let version = status.version().to_owned();
         match version_numbers(&version) {
-            Some((major, _)) if major > MAX_KNOWN_MAJOR => other(
-                Severity::Note,
-                format!("it is version {version}, which is newer than this library knows"),
-                Some("look for a newer release of this library".to_owned()),
-            ),
-            _ => FindingKind::Version { version },
+            Some((major, _)) if major > MAX_KNOWN_MAJOR => Code::UnknownVersion
+                .note(format!("it is version {version}, which is newer than this library knows"))
+                .with_advice("look for a newer release of this library"),
+            _ => FindingKind::Version { version }.into(),
         }
     }
 
@@ -159,16 +158,16 @@ impl EtcdState {
         &self,
         until: Instant,
         is_start: bool,
-        findings: &mut Vec<FindingKind>,
+        findings: &mut Vec<CodedKind>,
     ) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
             // `etcd grpc-proxy` lists only itself as a member, and sends no cluster id.
-            Ok(list) if list.origin().is_none() => findings.push(other(
-                Severity::Note,
-                "it is a gRPC proxy, which hides the members of its cluster".to_owned(),
-                Some("to check the members, run `redlock doctor` with their own addresses".to_owned()),
-            )),
+            Ok(list) if list.origin().is_none() => findings.push(
+                Code::Proxy
+                    .note("it is a gRPC proxy, which hides the members of its cluster")
+                    .with_advice("to check the members, run `redlock doctor` with their own addresses"),
+            ),
             Ok(list) => {
                 findings.push(member_count_finding(list.members().len(), self.ensemble.members().len()))
             }
@@ -185,22 +184,25 @@ impl EtcdState {
             // The member may just be far away, so a missing reply is not a warning.
             let Some(problem) = checked else {
                 let what = format!("its member {} has not answered yet", member.address);
-                findings.push(other(Severity::Unknown, what.clone(), None));
+                findings.push(Code::MemberUnchecked.unknown(&what));
                 absent.push(what);
                 continue;
             };
 
-            let Some((what, advice)) = problem else { continue };
-            findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
+            let Some(problem) = problem else { continue };
 
             // A stray address will not fix itself, so `redlock wait` must show the advice too.
-            absent.push(if advice == STRAY_ADVICE { format!("{what}; {advice}") } else { what });
+            absent.push(match problem.code {
+                Code::StrayAddress => format!("{problem}; {STRAY_ADVICE}"),
+                _ => problem.to_string(),
+            });
+            findings.push(problem);
         }
         absent
     }
 
     /// Explains why a member is not serving, with advice. Returns `None` if it is healthy.
-    async fn member_problem(&self, index: usize, until: Instant) -> Option<(String, &'static str)> {
+    async fn member_problem(&self, index: usize, until: Instant) -> Option<CodedKind> {
         let address = &self.ensemble.members()[index].address;
 
         // Use only a quarter of the remaining time, so that a hung member leaves time for the other
@@ -208,22 +210,23 @@ impl EtcdState {
         let share = until.saturating_since(self.env.now()) / 4;
         let has_leader = reply_within(&*self.env, share, self.has_leader(index)).await;
         if let Some(reason) = self.ensemble.admission.stray_reason(index) {
-            return Some((reason, STRAY_ADVICE));
+            return Some(Code::StrayAddress.warning(reason).with_advice(STRAY_ADVICE));
         }
 
-        match has_leader {
-            Ok(true) => None,
-            Ok(false) => Some((
+        let (what, advice) = match has_leader {
+            Ok(true) => return None,
+            Ok(false) => (
                 format!(
                     "its member {address} has no leader: it is cut off, or a majority of the members is down"
                 ),
                 "check its connection to the other members",
-            )),
-            Err(failure) => Some((
+            ),
+            Err(failure) => (
                 format!("its member {address} does not answer: {}", failure.detail),
                 unreachable_advice(failure.cause),
-            )),
-        }
+            ),
+        };
+        Some(Code::MemberDown.warning(what).with_advice(advice))
     }
 
     async fn has_leader(&self, index: usize) -> Result<bool> {
@@ -240,7 +243,7 @@ impl EtcdState {
 
     /// Checks that the user may read our keys. Missing write permission is not detected until the
     /// first lock.
-    async fn check_permissions(&self, until: Instant) -> FindingKind {
+    async fn check_permissions(&self, until: Instant) -> CodedKind {
         let lock_prefix = match self.prefix.as_str() {
             "" => "redlock".to_owned(),
             prefix => format!("{prefix}:"),
@@ -259,13 +262,13 @@ impl EtcdState {
 
             let what = format!("this user may not read keys that begin with {prefix}");
             let advice = format!("etcdctl role grant-permission ROLE --prefix=true readwrite '{prefix}'");
-            return other(Severity::Error, what, Some(advice));
+            return Code::NotPermitted.error(what).with_advice(advice);
         }
 
-        other(Severity::Good, "this user can read all required keys".to_owned(), None)
+        Code::Permitted.good("this user can read all required keys")
     }
 
-    async fn check_alarms(&self, until: Instant) -> Vec<FindingKind> {
+    async fn check_alarms(&self, until: Instant) -> Vec<CodedKind> {
         let request = |client: Client| async move {
             client.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await
         };
@@ -277,14 +280,14 @@ impl EtcdState {
     }
 }
 
-fn alarm_finding(alarm: AlarmType) -> Option<FindingKind> {
+fn alarm_finding(alarm: AlarmType) -> Option<CodedKind> {
     match alarm {
-        AlarmType::Nospace => Some(FindingKind::RefusesWrites { reason: NO_SPACE.to_owned(), setting: None }),
-        AlarmType::Corrupt => Some(other(
-            Severity::Error,
-            "a member's data is corrupt".to_owned(),
-            Some("restore that member".to_owned()),
-        )),
+        AlarmType::Nospace => {
+            Some(FindingKind::RefusesWrites { reason: NO_SPACE.to_owned(), setting: None }.into())
+        }
+        AlarmType::Corrupt => {
+            Some(Code::CorruptData.error("a member's data is corrupt").with_advice("restore that member"))
+        }
         AlarmType::None => None,
     }
 }
@@ -310,57 +313,51 @@ fn supported(version: &str) -> Result<String> {
 
 /// Assesses the size of the cluster. `given` is the number of members in the client's
 /// configuration.
-fn member_count_finding(members: usize, given: usize) -> FindingKind {
-    let advice = if members == 1 {
-        Some("no lock can be acquired while it is down; run three or five members")
-    } else if members.is_multiple_of(2) {
-        Some("use an odd number: one member fewer tolerates just as many failures")
-    } else if given < members {
-        Some("name all members, so that clients can fail over")
-    } else {
-        None
-    };
-    let severity = if advice.is_some() { Severity::Note } else { Severity::Good };
-
+fn member_count_finding(members: usize, given: usize) -> CodedKind {
     let tolerates = members.saturating_sub(1) / 2;
     let s = if members == 1 { "" } else { "s" };
     let what = format!("it has {members} member{s}, of which {tolerates} may fail ({given} configured here)");
-    other(severity, what, advice.map(str::to_owned))
+
+    let (code, advice) = if members == 1 {
+        (Code::SingleServer, "no lock can be acquired while it is down; run three or five members")
+    } else if members.is_multiple_of(2) {
+        (Code::EvenCount, "use an odd number: one member fewer tolerates just as many failures")
+    } else if given < members {
+        (Code::MembersUnlisted, "name all members, so that clients can fail over")
+    } else {
+        return Code::Members.good(what);
+    };
+    code.note(what).with_advice(advice)
 }
 
 /// Reports the size of the data, with a warning above 80 % of the quota.
-fn size_finding(status: &StatusResponse) -> FindingKind {
+fn size_finding(status: &StatusResponse) -> CodedKind {
     const MIB: u64 = 1 << 20;
 
     let used = u64::try_from(status.db_size()).unwrap_or(0);
     let reported_quota = u64::try_from(status.db_size_quota()).ok().filter(|&quota| quota > 0);
     let quota = reported_quota.unwrap_or(DEFAULT_QUOTA);
     if used <= quota / 5 * 4 {
-        return other(Severity::Good, format!("its data takes {} MiB", used / MIB), None);
+        return Code::DataSize.good(format!("its data takes {} MiB", used / MIB));
     }
 
     let whose = match reported_quota {
         Some(_) => "its quota",
         None => "etcd's default quota; it does not report its own",
     };
-    other(
-        Severity::Warning,
-        format!("its data takes {} MiB of {} MiB ({whose})", used / MIB, quota / MIB),
-        Some("compact and defragment it, and set auto-compaction-retention".to_owned()),
-    )
+    Code::QuotaNearlyFull
+        .warning(format!("its data takes {} MiB of {} MiB ({whose})", used / MIB, quota / MIB))
+        .with_advice("compact and defragment it, and set auto-compaction-retention")
 }
 
-fn unreadable(what: &str, failure: &Failure) -> FindingKind {
-    FindingKind::Unreadable { what: vec![what.to_owned()], reason: failure.detail.clone() }
-}
-
-fn other(severity: Severity, what: String, advice: Option<String>) -> FindingKind {
-    FindingKind::Other { severity, what, advice }
+fn unreadable(what: &str, failure: &Failure) -> CodedKind {
+    FindingKind::Unreadable { what: vec![what.to_owned()], reason: failure.detail.clone() }.into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::Severity;
 
     #[test]
     fn versions_from_3_4_on_can_be_a_node() {
@@ -374,10 +371,7 @@ mod tests {
 
     #[test]
     fn a_member_alone_or_an_even_number_is_noted() {
-        let severity = |members, given| match member_count_finding(members, given) {
-            FindingKind::Other { severity, .. } => severity,
-            other => panic!("{other:?}"),
-        };
+        let severity = |members, given| member_count_finding(members, given).severity();
         assert_eq!(severity(3, 3), Severity::Good);
         assert_eq!([severity(1, 1), severity(4, 4), severity(3, 1)], [Severity::Note; 3]);
     }

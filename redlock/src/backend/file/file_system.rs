@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::failure::{Result, cannot};
 use crate::backend::common::failure::Failure;
-use crate::node::{FindingKind, NodeErrorKind, Severity};
+use crate::node::{Code, CodedKind, NodeErrorKind};
 
 /// File systems that other machines may share. We cannot rely on those machines to share our
 /// flock(2) locks or our clock.
@@ -98,32 +98,22 @@ impl FileSystem {
 
     /// Reports when the directory at `path`, whose files belong to `user`, will be cleared.
     /// `has_logind` says whether systemd-logind manages login sessions.
-    pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> FindingKind {
+    pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> CodedKind {
         if let Some(why) = cleared_at_logout(path, user, has_logind) {
-            return FindingKind::Other {
-                severity: Severity::Warning,
-                what: format!(
+            return Code::ClearedAtLogout
+                .warning(format!(
                     "its locks are removed when user {user} logs out, even if they are held ({why})"
-                ),
-                advice: Some("choose a directory below /run/lock or /var/lib".to_owned()),
-            };
+                ))
+                .with_advice("choose a directory below /run/lock or /var/lib");
         }
 
         if self.is_in_memory() {
             let what = "is kept in memory, so fencing counters restart from the clock after a reboot";
             let advice = "choose a directory on a disk if the clock may be wrong while the machine boots";
-            return FindingKind::Other {
-                severity: Severity::Note,
-                what: what.to_owned(),
-                advice: Some(advice.to_owned()),
-            };
+            return Code::ClearedAtReboot.note(what).with_advice(advice);
         }
 
-        FindingKind::Other {
-            severity: Severity::Good,
-            what: "in a directory of this machine".to_owned(),
-            advice: None,
-        }
+        Code::LocalDirectory.good("in a directory of this machine")
     }
 }
 
@@ -172,6 +162,7 @@ fn shared(root: &Path, file_system: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::Severity;
 
     const EXT4: FileSystem = FileSystem(0xef53);
     const TMPFS: FileSystem = FileSystem(0x0102_1994);
@@ -210,13 +201,8 @@ mod tests {
 
     #[test]
     fn volatile_directories_are_recognised() {
-        let severity = |system: FileSystem, path: &str, user, has_logind| match system.lifetime(
-            Path::new(path),
-            user,
-            has_logind,
-        ) {
-            FindingKind::Other { severity, .. } => severity,
-            other => panic!("{other:?}"),
+        let severity = |system: FileSystem, path: &str, user, has_logind| {
+            system.lifetime(Path::new(path), user, has_logind).severity()
         };
         assert_eq!(severity(TMPFS, "/dev/shm/locks", 1_000, true), Severity::Warning);
         assert_eq!(severity(TMPFS, "/run/user/1000/locks", 1_000, true), Severity::Warning);

@@ -9,7 +9,9 @@ use super::keys;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
 use crate::backend::common::failure::Failure;
-use crate::node::{Effect, Examination, FindingKind, Forecast, Hazard, Level, Severity, is_this_machine};
+use crate::node::{
+    Code, CodedKind, Effect, Examination, FindingKind, Forecast, Hazard, Level, is_this_machine,
+};
 
 type Stats = [(String, String)];
 
@@ -36,7 +38,7 @@ impl Shard {
 
         let host = &self.server.host;
         let mut examination =
-            Examination::new(findings(stats, settings, host, &self.config, &session.version));
+            Examination::of(findings(stats, settings, host, &self.config, &session.version));
         examination.host = Some(host.clone());
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
@@ -70,14 +72,6 @@ impl Shard {
     }
 }
 
-fn warning(what: impl Into<String>, advice: &str) -> FindingKind {
-    FindingKind::Other { severity: Severity::Warning, what: what.into(), advice: Some(advice.to_owned()) }
-}
-
-fn note(what: &str, advice: &str) -> FindingKind {
-    FindingKind::Other { severity: Severity::Note, what: what.into(), advice: Some(advice.to_owned()) }
-}
-
 /// Reports the settings that matter for locks.
 fn findings(
     stats: &Stats,
@@ -85,10 +79,10 @@ fn findings(
     host: &str,
     config: &MemcachedConfig,
     version: &str,
-) -> Vec<FindingKind> {
+) -> Vec<CodedKind> {
     let mut findings = vec![
-        FindingKind::Version { version: version.to_owned() },
-        warning("a restart loses all locks", restart_advice(config)),
+        FindingKind::Version { version: version.to_owned() }.into(),
+        Code::RestartLosesLocks.warning("a restart loses all locks").with_advice(restart_advice(config)),
     ];
 
     check_eviction_settings(settings, &mut findings);
@@ -112,44 +106,43 @@ fn restart_advice(config: &MemcachedConfig) -> &'static str {
 }
 
 /// Reports what the server does when its memory is full.
-fn check_eviction_settings(settings: &Stats, findings: &mut Vec<FindingKind>) {
+fn check_eviction_settings(settings: &Stats, findings: &mut Vec<CodedKind>) {
     match field(settings, "evictions") {
         Some("off") => {
-            findings.push(FindingKind::NeverEvicts);
+            findings.push(FindingKind::NeverEvicts.into());
             if field(settings, "slab_reassign") == Some("yes") {
-                findings.push(note(
-                    "moves memory between item sizes (slab_reassign yes), and may drop items to do so when it is full",
-                    "start it with -o no_slab_reassign, or give it far more memory than it uses",
-                ));
+                findings.push(Code::SlabReassign.note("moves memory between item sizes (slab_reassign yes), and may drop items to do so when it is full").with_advice("start it with -o no_slab_reassign, or give it far more memory than it uses"));
             }
         }
-        Some(_) => findings.push(warning(
-            "evicts items when its memory is full, including locks",
-            "start it with -M, which refuses new items instead, and use it only for locks",
-        )),
-        None => findings.push(FindingKind::Unreadable {
-            what: vec!["evictions".to_owned()],
-            reason: "the server does not report this setting".to_owned(),
-        }),
+        Some(_) => findings.push(
+            Code::Eviction
+                .warning("evicts items when its memory is full, including locks")
+                .with_advice("start it with -M, which refuses new items instead, and use it only for locks"),
+        ),
+        None => findings.push(
+            FindingKind::Unreadable {
+                what: vec!["evictions".to_owned()],
+                reason: "the server does not report this setting".to_owned(),
+            }
+            .into(),
+        ),
     }
 }
 
 /// Reports further risks of losing locks: a proxy, a lack of memory, and flushes.
-fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<FindingKind>) {
+fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<CodedKind>) {
     if field(settings, "proxy_enabled") == Some("yes") {
-        findings.push(warning(
-            "is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it",
-            "connect to those servers directly",
-        ));
+        findings.push(Code::Proxy.warning("is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it").with_advice("connect to those servers directly"));
     }
 
     if let Some(evictions) = number(stats, "evictions")
         && evictions > 0
     {
-        findings.push(warning(
-            format!("has evicted data since its start (evictions {evictions})"),
-            "give it more memory (-m), and start it with -M",
-        ));
+        findings.push(
+            Code::HasEvicted
+                .warning(format!("has evicted data since its start (evictions {evictions})"))
+                .with_advice("give it more memory (-m), and start it with -M"),
+        );
     }
 
     findings.extend(memory_usage(stats, settings).and_then(|forecast| forecast.finding));
@@ -160,34 +153,39 @@ fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: 
         } else {
             "start it with -F; without the restart guard, a flush_all can give a lock a second holder"
         };
-        findings.push(note("accepts flush_all, which deletes all locks", advice));
+        findings
+            .push(Code::FlushAllowed.note("accepts flush_all, which deletes all locks").with_advice(advice));
     }
 }
 
-fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<FindingKind>) {
+fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<CodedKind>) {
     findings.extend(connection_usage(stats, settings).and_then(|forecast| forecast.finding));
 
     if let Some(after) = number(settings, "idle_timeout")
         && after > 0
     {
-        findings.push(FindingKind::ClosesIdle { after: Duration::from_secs(after) });
+        findings.push(FindingKind::ClosesIdle { after: Duration::from_secs(after) }.into());
     }
 }
 
 /// Warns of plain text and of a missing login, unless the server is on this machine.
-fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Vec<FindingKind>) {
+fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Vec<CodedKind>) {
     if has_tls {
-        findings.push(FindingKind::Encrypted);
+        findings.push(FindingKind::Encrypted.into());
     } else if !is_this_machine(host) {
-        findings.push(warning(
-            "everything goes over the network in plain text",
-            "use TLS (memcacheds://), or a network that nobody else can read",
-        ));
+        findings.push(
+            Code::PlainText
+                .warning("everything goes over the network in plain text")
+                .with_advice("use TLS (memcacheds://), or a network that nobody else can read"),
+        );
     }
 
     if field(settings, "auth_enabled_ascii") == Some("no") && !is_this_machine(host) {
-        findings
-            .push(warning("requires no login", "start it with -Y and an authentication file, and log in"));
+        findings.push(
+            Code::NoLogin
+                .warning("requires no login")
+                .with_advice("start it with -Y and an authentication file, and log in"),
+        );
     }
 }
 
@@ -208,10 +206,7 @@ fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
     // `bytes` omits the padding of items to their size class. By default each class is a quarter
     // larger than the previous one, so the server can refuse writes at 80 %.
     let usable = if field(settings, "evictions") == Some("off") { limit / 5 * 4 } else { limit };
-    let finding = warning(
-        format!("its memory is nearly full ({used} of {limit} bytes, not counting the padding of items)"),
-        "give it more memory (-m), move other data elsewhere, or lower fencingRetention if you use many lock names",
-    );
+    let finding = Code::MemoryNearlyFull.warning(format!("its memory is nearly full ({used} of {limit} bytes, not counting the padding of items)")).with_advice("give it more memory (-m), move other data elsewhere, or lower fencingRetention if you use many lock names");
     Some(Forecast::new(Hazard::Memory, Level::of_usage(used, usable), finding))
 }
 

@@ -15,7 +15,7 @@ use crate::backend::common::credentials::Credentials;
 use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
-use crate::node::{Examination, FindingKind, NodeError, Severity, is_this_machine};
+use crate::node::{Code, CodedKind, Examination, FindingKind, NodeError, Severity, is_this_machine};
 
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
@@ -30,11 +30,11 @@ pub(super) async fn examine(
         Ok(version) => FindingKind::Version { version },
         Err(reason) => FindingKind::Unreadable { what: vec!["its version (srvr)".into()], reason },
     };
-    let mut findings = vec![version];
+    let mut findings = vec![version.into()];
     findings.extend(check_session_timeout(shared, session));
     check_security(shared, &mut findings);
 
-    let mut examination = Examination::new(findings);
+    let mut examination = Examination::of(findings);
     if let [only] = &shared.config.members[..] {
         examination.host = Some(only.host.to_string());
     }
@@ -52,7 +52,7 @@ pub(super) async fn examine(
     Ok(examination)
 }
 
-async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<FindingKind> {
+async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<CodedKind> {
     let shared = &*shared;
     let Ok(credentials) = credentials(shared).await else { return Vec::new() };
     let credentials = credentials.as_ref();
@@ -98,35 +98,38 @@ async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Resu
 }
 
 /// Reports on TLS and on the login. An ensemble on this machine needs neither.
-fn check_security(shared: &ZooKeeperState, findings: &mut Vec<FindingKind>) {
+fn check_security(shared: &ZooKeeperState, findings: &mut Vec<CodedKind>) {
     let is_local = shared.config.members.iter().all(|member| is_this_machine(&member.host));
 
     if shared.config.access.tls.is_some() {
-        findings.push(FindingKind::Encrypted);
+        findings.push(FindingKind::Encrypted.into());
     } else if !is_local {
-        findings.push(FindingKind::PlainText);
+        findings.push(FindingKind::PlainText.into());
     }
 
     if !shared.config.access.login.is_set() && !is_local {
-        findings.push(FindingKind::Other {
-            severity: Severity::Warning,
-            what: "anybody who can connect to it can change the locks".into(),
-            advice: Some("give a user and a password: the znodes then belong to that user alone".into()),
-        });
+        findings.push(
+            Code::NoLogin
+                .warning("anybody who can connect to it can change the locks")
+                .with_advice("give a user and a password: the znodes then belong to that user alone"),
+        );
     }
 }
 
 /// Reports a granted session timeout that is too short for the longest TTL.
-fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<FindingKind> {
+fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<CodedKind> {
     let granted = session.timeout;
     let max_ttl = granted.saturating_sub(shared.config.overhead());
     if max_ttl >= shared.config.longest_ttl {
         return None;
     }
 
-    Some(FindingKind::Other {
-        severity: if max_ttl < Duration::from_secs(1) { Severity::Error } else { Severity::Warning },
-        what: format!("sessions last {granted:?} there, which allows a TTL of at most {max_ttl:?}"),
-        advice: Some("raise maxSessionTimeout on the servers, or lower maxExpiration".into()),
-    })
+    Some(
+        Code::ShortSessions
+            .finding(
+                if max_ttl < Duration::from_secs(1) { Severity::Error } else { Severity::Warning },
+                format!("sessions last {granted:?} there, which allows a TTL of at most {max_ttl:?}"),
+            )
+            .with_advice("raise maxSessionTimeout on the servers, or lower maxExpiration"),
+    )
 }

@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error};
 
 use crate::id::Instant;
-use crate::node::{FindingKind, Severity};
+use crate::node::{Code, CodedKind};
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
@@ -45,7 +45,7 @@ impl Validity {
     }
 
     /// The warning about this certificate, if it expires soon. `subject` begins the sentence.
-    pub(crate) fn warning(self, subject: &str, now: u64) -> Option<FindingKind> {
+    pub(crate) fn warning(self, subject: &str, now: u64) -> Option<CodedKind> {
         let remaining = self.remaining_if_short(now)?;
         let what = if now > self.end {
             format!("{subject} has expired")
@@ -56,7 +56,7 @@ impl Validity {
         // The advice says "that verifies it" because an expired client certificate is harmless if
         // the server does not ask for it.
         let advice = "renew it; once it has expired, each new connection that verifies it fails";
-        Some(FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) })
+        Some(Code::CertificateExpires.warning(what).with_advice(advice))
     }
 
     /// Whether the certificate should have been renewed by now. A running client warns from this

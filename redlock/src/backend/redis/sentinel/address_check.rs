@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use futures::future::join;
 
 use super::agreement::WORDING;
-use super::diagnosis::warning;
 use super::failover_check::check_failover;
 use super::{claims, query_one};
 use crate::backend::common::addresses;
@@ -17,7 +16,7 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::env::lock;
-use crate::node::{Diagnosis, FindingKind};
+use crate::node::{Code, CodedKind, Diagnosis};
 use crate::protocol::safety::addresses::StoreIdentity;
 use crate::protocol::safety::failover::claims::Claim;
 
@@ -53,7 +52,7 @@ pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
     })
 }
 
-async fn compare_sentinels(state: &NodeState) -> Vec<FindingKind> {
+async fn compare_sentinels(state: &NodeState) -> Vec<CodedKind> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
 
     let warnings = &Mutex::default();
@@ -62,7 +61,8 @@ async fn compare_sentinels(state: &NodeState) -> Vec<FindingKind> {
     })
     .await;
 
-    findings.extend(lock(warnings).iter().map(|what| warning(what.clone(), ADVICE)));
+    findings
+        .extend(lock(warnings).iter().map(|what| Code::SentinelDisagrees.warning(what).with_advice(ADVICE)));
     findings
 }
 

@@ -11,16 +11,16 @@ use crate::backend::common::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Ttl;
-use crate::node::{Cause, Diagnosis, FindingKind, Severity};
+use crate::node::{Cause, Code, CodedKind, Diagnosis, FindingKind};
 
 pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
     on_io_thread(&state.env, state, |state, locks| Box::pin(async move { diagnose(&state, locks.ttl).await }))
 }
 
-async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
+async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<CodedKind> {
     let Some(session) = state.connectivity.now().session().cloned() else {
         let what = vec!["the state of the replicas".to_owned()];
-        return vec![FindingKind::Unreadable { what, reason: "the connection has ended".to_owned() }];
+        return vec![FindingKind::Unreadable { what, reason: "the connection has ended".to_owned() }.into()];
     };
 
     let master = session.config.endpoint();
@@ -37,7 +37,7 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
     let mut findings = Vec::new();
     for cause in state.failover.warnings.current(state.env.now()) {
         let what = format!("a planned failover can give a lock a second holder: {}", cause.description());
-        findings.push(warning(what, cause.advice()));
+        findings.push(Code::UnprotectedFailover.warning(what).with_advice(cause.advice()));
     }
 
     // Missing replicas have a finding of their own.
@@ -45,7 +45,7 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
         && failure.cause != Cause::NoReplicas
     {
         let what = format!("grants no lock now: {}", failure.detail);
-        findings.push(warning(what, "check again in a minute"));
+        findings.push(Code::UnconfirmedGrants.warning(what).with_advice("check again in a minute"));
     }
     findings
 }
@@ -57,8 +57,4 @@ async fn request_acks(state: &NodeState, session: &Session) {
     }
 
     acks::request_on_new_connection(state, &session.config).await;
-}
-
-pub(super) fn warning(what: String, advice: &str) -> FindingKind {
-    FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) }
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::join;
 
 use super::claims::query_info;
-use super::diagnosis::warning;
 use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
 use super::{Wait, query_all};
@@ -19,7 +18,7 @@ use crate::backend::common::task::within;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::compact::join_all;
-use crate::node::{FindingKind, LockDurations, NodeErrorKind};
+use crate::node::{Code, CodedKind, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
 /// A replica that has left the pings of all sentinels unanswered for this long is unlikely to
@@ -32,14 +31,18 @@ const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 const ALLOW_ACCESS: &str = "if it is running, let every client connect and log in; \
     until then, a planned failover may give a lock a second holder";
 
-pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<FindingKind> {
+pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<CodedKind> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
     let (replies, master) =
         join(query_all(state, master_name, sentinels, true, Wait::ForAll), read_master(state)).await;
 
     let mut findings = Vec::new();
     for (sentinel, failure) in &replies.rest.failed {
-        findings.push(warning(format!("cannot query the sentinel {sentinel}: {failure}"), ALLOW_ACCESS));
+        findings.push(
+            Code::SentinelDown
+                .warning(format!("cannot query the sentinel {sentinel}: {failure}"))
+                .with_advice(ALLOW_ACCESS),
+        );
     }
 
     // Combine both lists of replicas. Sentinels take some seconds to discover a new replica, and
@@ -73,7 +76,7 @@ async fn check_replicas(
     master_name: &str,
     listed: Vec<Endpoint>,
     monitored: &[MonitoredReplica],
-) -> Vec<FindingKind> {
+) -> Vec<CodedKind> {
     let mut replicas = Vec::new();
     for replica in listed {
         if replicas.len() < MAX_REPLICAS && !replicas.contains(&replica) {
@@ -107,12 +110,12 @@ async fn query_replica(
     }
 }
 
-fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Failure) -> FindingKind {
+fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Failure) -> CodedKind {
     // Sentinels never forget a replica on their own. After a reset, a sentinel needs some time to
     // rediscover the other servers.
     let advice = format!(
         "{ALLOW_ACCESS}. If it was removed permanently, run `SENTINEL RESET {master_name}` on each sentinel, \
          30 s apart and only while the master is healthy"
     );
-    warning(format!("cannot query the replica {replica}: {failure}"), &advice)
+    Code::ReplicaDown.warning(format!("cannot query the replica {replica}: {failure}")).with_advice(advice)
 }

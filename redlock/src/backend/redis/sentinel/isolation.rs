@@ -13,13 +13,12 @@
 
 use std::time::Duration;
 
-use super::diagnosis::warning;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::refused_command;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
-use crate::node::{FindingKind, LockDurations, Severity};
+use crate::node::{Code, CodedKind, FindingKind, LockDurations};
 
 const LAG_SETTING: &str = "min-replicas-max-lag";
 /// The safety margin. Redis counts the lag in whole seconds and checks it once a second, so a
@@ -86,20 +85,22 @@ pub(super) struct FailoverTiming<'a> {
 }
 
 impl FailoverTiming<'_> {
-    pub(super) fn check(&self, limit: &WriteLimit) -> Option<FindingKind> {
+    pub(super) fn check(&self, limit: &WriteLimit) -> Option<CodedKind> {
         match (limit, self.down_after) {
             (&WriteLimit::Off { replicas }, _) => Some(self.missing_limit(replicas)),
             (&WriteLimit::Lag(lag), Some(down_after)) => self.check_lag(lag, down_after),
             (WriteLimit::Unreadable, Some(down_after)) => Some(self.unreadable_lag(down_after)),
-            (_, None) => Some(FindingKind::Other {
-                severity: Severity::Unknown,
-                what: format!("{LAG_SETTING} could not be checked, because no sentinel has listed a replica"),
-                advice: Some("check again once the sentinels list the replicas".to_owned()),
-            }),
+            (_, None) => Some(
+                Code::ReplicaLagUnknown
+                    .unknown(format!(
+                        "{LAG_SETTING} could not be checked, because no sentinel has listed a replica"
+                    ))
+                    .with_advice("check again once the sentinels list the replicas"),
+            ),
         }
     }
 
-    fn check_lag(&self, lag: Duration, down_after: Duration) -> Option<FindingKind> {
+    fn check_lag(&self, lag: Duration, down_after: Duration) -> Option<CodedKind> {
         if lag <= self.max_lag(down_after) {
             return None;
         }
@@ -109,22 +110,18 @@ impl FailoverTiming<'_> {
             lag.as_secs(),
             self.describe_rule(down_after)
         );
-        Some(warning(what, &self.remedy(lag, down_after)))
+        Some(Code::IsolatedMaster.warning(what).with_advice(self.remedy(lag, down_after)))
     }
 
     /// The finding for a lag setting that cannot be read. Most servers keep the default, so it is a
     /// warning if the default would be unsafe.
-    fn unreadable_lag(&self, down_after: Duration) -> FindingKind {
+    fn unreadable_lag(&self, down_after: Duration) -> CodedKind {
         const HOW_TO_READ: &str = "check it by hand, or allow +config|get on Redis 7 or later";
 
         let max_lag = self.max_lag(down_after);
         if DEFAULT_LAG <= max_lag {
             let what = format!("{LAG_SETTING} could not be read, and must not exceed {}", max_lag.as_secs());
-            return FindingKind::Other {
-                severity: Severity::Unknown,
-                what,
-                advice: Some(HOW_TO_READ.to_owned()),
-            };
+            return Code::ReplicaLagUnknown.unknown(what).with_advice(HOW_TO_READ);
         }
 
         let what = format!(
@@ -132,10 +129,13 @@ impl FailoverTiming<'_> {
             DEFAULT_LAG.as_secs(),
             self.describe_rule(down_after)
         );
-        warning(what, &format!("{HOW_TO_READ}; if it is too high, {}", self.remedy(DEFAULT_LAG, down_after)))
+        Code::ReplicaLagUnknown.warning(what).with_advice(format!(
+            "{HOW_TO_READ}; if it is too high, {}",
+            self.remedy(DEFAULT_LAG, down_after)
+        ))
     }
 
-    fn missing_limit(&self, replicas: usize) -> FindingKind {
+    fn missing_limit(&self, replicas: usize) -> CodedKind {
         // With a single replica, `min-replicas-to-write` would stop all locking whenever either
         // server is down.
         let first_step = if replicas < 2 { "run at least two replicas, and then " } else { "" };
@@ -153,7 +153,7 @@ impl FailoverTiming<'_> {
             lag.as_secs()
         );
         let what = "has no min-replicas-to-write, so an isolated master keeps granting locks alongside its successor";
-        warning(what.to_owned(), &advice)
+        Code::IsolatedMaster.warning(what).with_advice(advice)
     }
 
     /// The longest lag that is still safe, or zero if none is.

@@ -8,36 +8,32 @@ mod judge;
 mod memory;
 mod permissions;
 mod replicated;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{BoxFuture, OptionFuture, join, join5};
+use futures::future::{BoxFuture, join, join4};
 
-use super::aof::{IO_THREADS, REPAIR_LIMIT, judge_restart, may_reply_early, read_replay, read_settings};
+use super::aof::{IO_THREADS, judge_restart, may_reply_early, read_replay, read_settings};
 use super::marker::{self, Marker};
 use super::server_reads::{info_text, read_clock};
 use super::state::{NodeState, Session};
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
-use crate::compact::join_all;
 use crate::env::lock;
-use crate::node::{ClockReading, Examination, FindingKind};
+use crate::node::{ClockReading, CodedKind, Examination, FindingKind};
 use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
 pub(crate) use replicated::adapt_to_replication;
-
-/// Settings that `INFO` does not report, and that are read with `CONFIG GET`. Never add a setting
-/// that may contain a secret.
-const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];
+use settings::Settings;
 
 /// The maximum age of a [`Preview`]. An examination ignores an older one.
 const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
@@ -56,7 +52,7 @@ pub(crate) struct Preview {
 /// The commands that an examination sends only if they are permitted.
 fn optional_commands() -> [Vec<Value>; 2] {
     [
-        vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
+        vec!["CONFIG".into(), "GET".into(), "appendfsync".into()],
         vec!["ACL".into(), "GETUSER".into(), "default".into()],
     ]
 }
@@ -92,17 +88,10 @@ pub(crate) async fn read_ahead(
 #[derive(Debug)]
 pub(crate) struct Readings {
     info: String,
-    /// In the order of [`SETTINGS`].
-    settings: [Result<String, Unread>; SETTINGS.len()],
-    /// Whether the server starts even if its AOF is truncated (`aof-load-truncated`).
-    loads_truncated_aof: bool,
-    /// Whether the server cuts a corrupt tail off its AOF at startup.
-    repairs_aof: bool,
+    settings: Settings,
     /// Whether I/O threads may reply before the AOF is written. Also set if that depends on a
     /// setting that could not be read.
     may_reply_early: bool,
-    /// Whether the server would accept writes as a replica, and this client would not notice.
-    hides_demotion: bool,
     /// The server's error reply to a test write, if it refused that write.
     refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
@@ -161,14 +150,15 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
         has_password: state.config.access.login.password.is_some(),
         has_guard: state.config.restart_guard,
         trusts_aof: state.config.trust_aof || state.config.expects_config_get,
+        relies_on_read_only: relies_on_read_only(&state.config, &session.server),
     };
 
     let mut examination = judge::judge(&readings, &client);
     if let Some(field) = session.server.missing_id() {
-        examination.findings.extend(judge::without_id(field, &readings.info));
+        examination.add(judge::without_id(field, &readings.info));
     }
     if client.trusts_aof && examination.findings.iter().any(|kind| matches!(kind, FindingKind::Durable)) {
-        examination.findings.extend(pending_quarantine(state, session).await?);
+        examination.add(pending_quarantine(state, session).await?);
     }
 
     examination.aof = Some(aof::setup(&readings, client.user));
@@ -195,12 +185,12 @@ pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'s
     let checked =
         check::check(&session.connection, &session.server, key, optional_commands().into()).await.ok()?;
     let may_read = permissions::may_send(&state.config, &checked, 0, permissions::CONFIG_GET);
-    setting(&session.connection, name, may_read).await.ok()
+    settings::read_one(&session.connection, name, may_read).await.ok()
 }
 
 /// Reports why `trustAof` does not trust a restarted server. This only works until the quarantine
 /// starts, because its new marker replaces the evidence.
-async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<FindingKind>, Failure> {
+async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<CodedKind>, Failure> {
     let Session { connection, server, marker, .. } = session;
     let Marker::Unmarked { earlier: Some(text), .. } = marker else { return Ok(None) };
     let has_restarted = text.process != server.run_id;
@@ -237,35 +227,15 @@ fn read<'a>(
         let check = check::check(connection, server, permissions::main_key(&state.config), commands);
 
         let may_read = permissions::may_send(&state.config, permissions, 0, permissions::CONFIG_GET);
-        let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
-        let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
-        let truncated = setting(connection, "aof-load-truncated", may_read.clone());
-        let io_threads = setting(connection, IO_THREADS, may_read.clone());
-        let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
-        let read_only = relies_on_read_only(&state.config, server)
-            .then(|| setting(connection, "replica-read-only", may_read));
+        let settings = Settings::read(connection, may_read);
         let user = examine_default_user(state, config, connection, server, permissions);
-
-        let optional = join5(settings, pauses, truncated, io_threads, repair_limit);
-        let (info, checked, optional, read_only, user) =
-            join5(connection.command("INFO", vec![]), check, optional, OptionFuture::from(read_only), user)
-                .await;
-        let (mut settings, pauses, truncated, io_threads, repair_limit) = optional;
+        let (info, checked, settings, user) =
+            join4(connection.command("INFO", vec![]), check, settings, user).await;
 
         // The server may have become a replica since it was last identified.
         let info = info_text(&info?)?.to_owned();
         Server::from_info(&info, &info)?;
         let checked = checked?;
-
-        // With this setting nothing is synced while the server writes a snapshot or rewrites its
-        // AOF.
-        if pauses.as_deref() == Ok("yes")
-            && let Some(Ok(fsync)) = settings.first_mut()
-            && fsync == "always"
-        {
-            fsync.push_str(", no-appendfsync-on-rewrite yes");
-        }
-        let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
 
         let missing = permissions::missing(&needed, &checked);
         let may_track = checked.may().and_then(|may| may.get(needed.len()));
@@ -277,11 +247,8 @@ fn read<'a>(
 
         Ok(Readings {
             info,
+            may_reply_early: may_reply_early(server, settings.get(IO_THREADS).ok()),
             settings,
-            loads_truncated_aof: truncated.as_deref() == Ok("yes"),
-            repairs_aof: repair_limit.is_ok_and(|bytes| bytes != "0"),
-            may_reply_early: may_reply_early(server, io_threads.as_deref().ok()),
-            hides_demotion: matches!(read_only, Some(Ok(value)) if value == "no"),
             refusal,
             missing,
             must_poll,
@@ -333,16 +300,6 @@ async fn examine_default_user(
         readings.open = Some(user.map(|user| user.is_open));
     }
     readings
-}
-
-async fn setting(
-    connection: &Arc<Connection>,
-    name: &'static str,
-    may: Result<(), Unread>,
-) -> Result<String, Unread> {
-    may?;
-    let frame = query(connection, "CONFIG", vec!["GET".into(), name.into()]).await?;
-    judge::setting(reply::texts(&frame).as_deref(), name)
 }
 
 struct DefaultUser {

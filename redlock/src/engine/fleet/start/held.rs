@@ -12,7 +12,7 @@ use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};
-use crate::node::{Node, NodeError, NodeErrorKind};
+use crate::node::{Code, Node, NodeError, NodeErrorKind};
 use crate::telemetry::events;
 
 /// The minimum time that a node gets to list its locks.
@@ -46,7 +46,8 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
     let names: Vec<_> = held.iter().take(MAX_LOGGED).map(ToString::to_string).collect();
     let more = if held.len() > MAX_LOGGED { " and more" } else { "" };
     let found = format!("init is running while locks are held: {}{more}", names.join(", "));
-    events::preflight_warning("", &found, "stop their holders: other clients may get these locks too");
+    let advice = "stop their holders: other clients may get these locks too";
+    events::preflight_warning("", Code::InitWithHeldLocks.name(), &found, advice);
 }
 
 /// The locks that are held on each node. A list may be incomplete, because only `MAX_INSPECTED`

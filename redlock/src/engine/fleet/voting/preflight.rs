@@ -6,7 +6,7 @@ mod outlook;
 mod report;
 mod restart;
 
-use std::mem::discriminant;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -158,7 +158,8 @@ pub(crate) async fn run_for_client(
         if let Ok((_, examination)) = &mut node.reply {
             // Add the warnings about expiring certificates. They only appear in reports for
             // operators, so that they cannot keep a strict client from starting.
-            examination.findings.append(&mut examination.expiring.findings);
+            let expiring = mem::take(&mut examination.expiring.findings);
+            examination.add(expiring);
         }
         if cost.effect == RestartEffect::Unusable {
             let detail = cost.reason.clone();
@@ -181,7 +182,7 @@ async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
 
     let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
     if let Some(check) = examination.address_check.take() {
-        examination.findings.extend(check.run(locks).await);
+        examination.add(check.run(locks).await);
     }
 
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
@@ -197,12 +198,12 @@ async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
         unproven.push(FindingKind::Permitted);
     }
 
-    examination.findings.extend(problems);
+    examination.add(problems);
     unproven.into_iter().map(|kind| Finding::new(Some(Arc::clone(&node.address)), kind)).collect()
 }
 
 fn is_same_check(one: &Finding, other: &Finding) -> bool {
-    one.node == other.node && discriminant(&one.kind) == discriminant(&other.kind)
+    one.node == other.node && one.code() == other.code()
 }
 
 /// Runs the preflight checks for a running client, and adds the known state of the nodes. Also

@@ -2,8 +2,8 @@
 
 use super::Readings;
 use crate::backend::redis::codec::server_info::{field, is_at_least, version};
-use crate::backend::redis::session::aof::{dropped_commands, ignores_failed_sync};
-use crate::node::{AofDefect, AofSetup, FindingKind, SettingsAccess, Severity};
+use crate::backend::redis::session::aof::{REPAIR_LIMIT, dropped_commands, ignores_failed_sync};
+use crate::node::{AofDefect, AofSetup, Code, CodedKind, SettingsAccess};
 use crate::protocol::safety::aof::AofVerdict;
 
 /// Lists everything that keeps `trustAof` from trusting this server.
@@ -17,8 +17,7 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     let replay_needs_permissions =
         field(&readings.info, "redis_version").is_some_and(replays_as_default_user);
 
-    let [fsync, ..] = &readings.settings;
-    let access = match fsync {
+    let access = match readings.settings.get("appendfsync") {
         Ok(_) => SettingsAccess::Readable,
         Err(why) if why.is_about_permissions => SettingsAccess::Denied { user: user.to_owned() },
         Err(_) => SettingsAccess::Hidden,
@@ -35,17 +34,16 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
 
 /// The lines that must be added to the server's configuration file.
 fn missing_settings(readings: &Readings) -> Vec<&'static str> {
-    let [fsync, ..] = &readings.settings;
-    let policy = fsync.as_deref().unwrap_or_default();
+    let settings = &readings.settings;
+    let fsync = settings.get("appendfsync");
 
     let mut lines = Vec::new();
     if field(&readings.info, "aof_enabled") != Some("1") {
         lines.push("appendonly yes");
     }
-    if !policy.starts_with("always") {
+    if fsync != Ok("always") {
         lines.push("appendfsync always");
-    }
-    if policy.ends_with("no-appendfsync-on-rewrite yes") {
+    } else if settings.is("no-appendfsync-on-rewrite", "yes") {
         lines.push("no-appendfsync-on-rewrite no");
     }
     if readings.may_reply_early && fsync.is_err() {
@@ -54,7 +52,7 @@ fn missing_settings(readings: &Readings) -> Vec<&'static str> {
 
     // `trustAof` works without this line, but is safer with it. So only list it along with required
     // lines. Otherwise the server gets a separate note.
-    if !lines.is_empty() && (readings.loads_truncated_aof || fsync.is_err()) {
+    if !lines.is_empty() && (settings.is("aof-load-truncated", "yes") || fsync.is_err()) {
         lines.push("aof-load-truncated no");
     }
     lines
@@ -72,15 +70,14 @@ pub(super) fn defects(readings: &Readings) -> Vec<AofDefect> {
     }
 
     // If no setting could be read, `missing_settings` asks the operator to check this one.
-    let [fsync, ..] = &readings.settings;
-    if readings.may_reply_early && fsync.is_ok() {
+    if readings.may_reply_early && readings.settings.get("appendfsync").is_ok() {
         defects.push(AofDefect {
             cause: "with io-threads above 1, this version can reply before a write is on disk",
             remedy: "set `io-threads 1` in its configuration file, and restart it",
         });
     }
 
-    if readings.repairs_aof {
+    if readings.settings.get(REPAIR_LIMIT).is_ok_and(|bytes| bytes != "0") {
         defects.push(AofDefect {
             cause: "it truncates a damaged append only file (aof-load-corrupt-tail-max-size)",
             remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
@@ -90,7 +87,7 @@ pub(super) fn defects(readings: &Readings) -> Vec<AofDefect> {
 }
 
 /// The finding that explains why a restarted server is quarantined despite `trustAof`.
-pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
+pub(super) fn distrust(verdict: AofVerdict) -> Option<CodedKind> {
     let cause = match verdict {
         AofVerdict::Trusted => return None,
         AofVerdict::NotDurable => {
@@ -105,7 +102,7 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
         AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",
     };
     let what = format!("has restarted, and is quarantined despite trustAof: {cause}");
-    Some(FindingKind::Other { severity: Severity::Note, what, advice: None })
+    Some(Code::AofDistrusted.note(what))
 }
 
 /// Whether this `redis_version` applies the default user's permissions when it replays its AOF.

@@ -1,16 +1,20 @@
 //! Turns a server's readings into findings, without any I/O.
+//!
+//! To add a check, write a method of [`Judgement`], and list it in [`checks`] with the settings
+//! that it reads.
 
 use std::time::Duration;
 
 use super::memory::Memory;
-use super::{Readings, SETTINGS, aof};
+use super::{Readings, aof};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
 use crate::backend::redis::codec::server_info::{field, version};
-use crate::backend::redis::session::aof::dropped_commands;
+use crate::backend::redis::session::aof::{IO_THREADS, REPAIR_LIMIT, dropped_commands};
 use crate::id::Readable;
 use crate::node::{
-    Cause, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity, is_this_machine,
+    Cause, Code, CodedKind, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity,
+    is_this_machine,
 };
 
 /// Why a value could not be read.
@@ -47,6 +51,8 @@ pub(super) struct Client<'a> {
     pub(super) has_password: bool,
     pub(super) has_guard: bool,
     pub(super) trusts_aof: bool,
+    /// Whether only a READONLY error would tell it that the server has become a replica.
+    pub(super) relies_on_read_only: bool,
 }
 
 pub(super) fn eviction_policy(info: &str) -> Option<&str> {
@@ -72,44 +78,73 @@ pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unre
     }
 }
 
+/// One check, with the settings that it needs besides `INFO`.
+type Check<'a> = (fn(&mut Judgement<'a>), &'static [&'static str]);
+
+/// All checks, in the order of their findings.
+///
+/// Their settings are read in one pipeline, so a further one costs no round trip. Never list a
+/// setting that may contain a secret.
+fn checks<'a>() -> Vec<Check<'a>> {
+    vec![
+        (Judgement::topology, &[]),
+        (Judgement::eviction, &[]),
+        (Judgement::memory, &[]),
+        (Judgement::writes, &[]),
+        (
+            Judgement::persistence,
+            &["appendfsync", "save", "no-appendfsync-on-rewrite", IO_THREADS, REPAIR_LIMIT],
+        ),
+        (Judgement::disk_failures, &["save", "stop-writes-on-bgsave-error"]),
+        (Judgement::replay, &["aof-load-truncated"]),
+        (Judgement::replicas, &["appendfsync"]),
+        (Judgement::demotion, &["replica-read-only"]),
+        (Judgement::idle_timeout, &["timeout"]),
+        (Judgement::connection_limit, &["maxclients"]),
+        (Judgement::permissions, &[]),
+        (Judgement::encryption, &[]),
+        (Judgement::password, &[]),
+    ]
+}
+
+/// The settings that any check reads, each of them once.
+pub(super) fn needed_settings() -> Vec<&'static str> {
+    let mut names: Vec<_> = checks().into_iter().flat_map(|(_, settings)| settings).copied().collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
 pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Examination {
     let mut judgement =
-        Judgement { info: &readings.info, found: Vec::new(), forecasts: Vec::new(), unread: Vec::new() };
-    judgement.topology();
-    judgement.eviction();
-    judgement.memory();
-    judgement.writes(readings.refusal.as_ref());
-    judgement.persistence(readings, client);
-    judgement.disk_failures(readings);
-    judgement.replay(readings);
-    judgement.replicas(readings, client);
-    judgement.demotion(readings);
-    judgement.idle_timeout(readings);
-    judgement.connection_limit(readings);
-    judgement.permissions(readings, client);
-    judgement.encryption(client);
-    judgement.password(readings, client);
+        Judgement { readings, client, found: Vec::new(), forecasts: Vec::new(), unread: Vec::new() };
+    for (check, _) in checks() {
+        check(&mut judgement);
+    }
     judgement.unreadable();
-    Examination { forecasts: judgement.forecasts, ..Examination::new(judgement.found) }
+
+    Examination { forecasts: judgement.forecasts, ..Examination::of(judgement.found) }
 }
 
 /// The findings for a server that lacks an id. Such a server is usually a managed cache.
-pub(super) fn without_id(field: &'static str, info: &str) -> Vec<FindingKind> {
-    let mut findings = vec![FindingKind::Unidentified { field }];
+pub(super) fn without_id(field: &'static str, info: &str) -> Vec<CodedKind> {
+    let mut findings = vec![FindingKind::Unidentified { field }.into()];
     if eviction_policy(info).is_none() {
-        findings.push(FindingKind::Other {
-            severity: Severity::Warning,
-            what: "does not report its eviction policy; by default, most providers can evict held locks"
-                .to_owned(),
-            advice: Some("turn eviction off in the provider's settings".to_owned()),
-        });
+        findings.push(
+            Code::Eviction
+                .warning(
+                    "does not report its eviction policy; by default, most providers can evict held locks",
+                )
+                .with_advice("turn eviction off in the provider's settings"),
+        );
     }
     findings
 }
 
 struct Judgement<'a> {
-    info: &'a str,
-    found: Vec<FindingKind>,
+    readings: &'a Readings,
+    client: &'a Client<'a>,
+    found: Vec<CodedKind>,
     forecasts: Vec<Forecast>,
     /// The unknown settings, with the reasons.
     unread: Vec<(String, Unread)>,
@@ -118,199 +153,196 @@ struct Judgement<'a> {
 impl Judgement<'_> {
     /// Checks the server's version and topology.
     fn topology(&mut self) {
-        if let Some(version) = version(self.info) {
-            self.found.push(FindingKind::Version { version: version.to_owned() });
+        if let Some(version) = version(&self.readings.info) {
+            self.add(FindingKind::Version { version: version.to_owned() });
         }
-        match field(self.info, "cluster_enabled") {
-            Some("0") => self.found.push(FindingKind::IndependentMaster),
-            Some(_) => self.found.push(FindingKind::ClusterMember),
+        match field(&self.readings.info, "cluster_enabled") {
+            Some("0") => self.add(FindingKind::IndependentMaster),
+            Some(_) => self.add(FindingKind::ClusterMember),
             None => self.not_in_info("cluster_enabled"),
         }
         match self.number("connected_slaves") {
             Some(0) => {}
-            Some(count) => self.found.push(FindingKind::HasReplicas { count }),
+            Some(count) => self.add(FindingKind::HasReplicas { count }),
             None => self.not_in_info("connected_slaves"),
         }
-        if field(self.info, "loading") == Some("1") {
-            self.found.push(FindingKind::Loading);
+        if field(&self.readings.info, "loading") == Some("1") {
+            self.add(FindingKind::Loading);
         }
     }
 
-    /// Reports a server that does not accept writes. `refusal` is its error reply to a test write.
-    fn writes(&mut self, refusal: Option<&Failure>) {
-        if let Some(refusal) = refusal
+    /// Reports a server that does not accept writes.
+    fn writes(&mut self) {
+        if let Some(refusal) = &self.readings.refusal
             && refuses_all_writes(refusal)
         {
             let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
-            self.found.push(FindingKind::RefusesWrites { reason: refusal.detail.clone(), setting });
+            self.add(FindingKind::RefusesWrites { reason: refusal.detail.clone(), setting });
             return;
         }
 
         // INFO only has this field while `min-replicas-to-write` is enabled. Early Redis 6 releases
         // let scripts write regardless, so the test write may have succeeded.
         if self.number("min_slaves_good_slaves") == Some(0) {
-            self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
+            self.add(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
         }
     }
 
     fn eviction(&mut self) {
-        let Some(policy) = eviction_policy(self.info) else { return self.not_in_info("maxmemory_policy") };
+        let Some(policy) = eviction_policy(&self.readings.info) else {
+            return self.not_in_info("maxmemory_policy");
+        };
         let maxmemory = self.number("maxmemory");
         match (policy, maxmemory) {
-            ("noeviction", _) => self.found.push(FindingKind::NeverEvicts),
+            ("noeviction", _) => self.add(FindingKind::NeverEvicts),
             // All other policies can evict keys with a TTL, which every lock has.
             (_, Some(maxmemory)) => {
-                self.found.push(FindingKind::Evicts { policy: policy.to_owned(), maxmemory });
+                self.add(FindingKind::Evicts { policy: policy.to_owned(), maxmemory });
             }
-            (_, None) => self.found.push(FindingKind::MayEvict { policy: policy.to_owned() }),
+            (_, None) => self.add(FindingKind::MayEvict { policy: policy.to_owned() }),
         }
     }
 
     fn memory(&mut self) {
-        let Some(memory) = Memory::from_info(self.info) else { return };
+        let Some(memory) = Memory::from_info(&self.readings.info) else { return };
 
-        self.found.extend(memory.finding());
+        self.found.extend(memory.finding().map(CodedKind::from));
         self.forecasts.push(memory.forecast());
     }
 
     /// Reports whether locks survive a restart.
-    fn persistence(&mut self, readings: &Readings, client: &Client<'_>) {
-        let [fsync, save, ..] = &readings.settings;
-        let Some(aof_enabled) = field(self.info, "aof_enabled") else {
+    fn persistence(&mut self) {
+        let settings = &self.readings.settings;
+        let Some(aof_enabled) = field(&self.readings.info, "aof_enabled") else {
             return self.not_in_info("aof_enabled");
         };
 
         if aof_enabled != "1" {
-            let persistence = match save {
-                Ok(save) if save.is_empty() => Persistence::Nothing,
+            let persistence = match settings.get("save") {
+                Ok("") => Persistence::Nothing,
                 Ok(_) => Persistence::Snapshots,
                 Err(_) => Persistence::NoAppendOnlyFile,
             };
             return self.forgets(persistence);
         }
 
-        match fsync {
-            Ok(fsync) if fsync == "always" => self.found.extend(durability(readings, client)),
-            Ok(fsync) => self.forgets(Persistence::AppendOnly { fsync: fsync.clone() }),
-            Err(why) => self.unread.push((SETTINGS[0].to_owned(), why.clone())),
+        match settings.get("appendfsync") {
+            // With this setting nothing is synced while the server writes a snapshot or rewrites
+            // its AOF.
+            Ok("always") if settings.is("no-appendfsync-on-rewrite", "yes") => {
+                let fsync = "always, no-appendfsync-on-rewrite yes".to_owned();
+                self.forgets(Persistence::AppendOnly { fsync });
+            }
+            Ok("always") => self.found.extend(durability(self.readings, self.client)),
+            Ok(fsync) => self.forgets(Persistence::AppendOnly { fsync: fsync.to_owned() }),
+            Err(why) => self.unread.push(("appendfsync".to_owned(), why)),
         }
     }
 
     /// Reports a failed write to disk, if it makes the server refuse locks.
-    fn disk_failures(&mut self, readings: &Readings) {
+    fn disk_failures(&mut self) {
         // The failed status is still reported after `appendonly no`, but the server ignores it
         // then.
-        if field(self.info, "aof_enabled") != Some("0") && self.has_failed("aof_last_write_status") {
-            self.found.push(FindingKind::DiskFails { file: "append only file" });
+        if field(&self.readings.info, "aof_enabled") != Some("0") && self.has_failed("aof_last_write_status")
+        {
+            self.add(FindingKind::DiskFails { file: "append only file" });
         }
         if !self.has_failed("rdb_last_bgsave_status") {
             return;
         }
 
         // With either of these settings, the server keeps accepting writes after a failed snapshot.
-        let [_, save, _, _, stops_writes] = &readings.settings;
-        if stops_writes.as_deref() == Ok("no") || save.as_deref() == Ok("") {
+        let save = self.readings.settings.get("save");
+        let stops_writes = self.readings.settings.get("stop-writes-on-bgsave-error");
+        if stops_writes == Ok("no") || save == Ok("") {
             return;
         }
 
         match (stops_writes, save) {
-            (Ok(_), Ok(_)) => self.found.push(FindingKind::DiskFails { file: "snapshot" }),
+            (Ok(_), Ok(_)) => self.add(FindingKind::DiskFails { file: "snapshot" }),
             (Err(why), _) | (_, Err(why)) => {
                 let what = "whether it grants locks although its last snapshot failed";
-                self.unread.push((what.to_owned(), why.clone()));
+                self.unread.push((what.to_owned(), why));
             }
         }
     }
 
     fn has_failed(&self, status: &str) -> bool {
-        field(self.info, status).is_some_and(|status| status != "ok")
+        field(&self.readings.info, status).is_some_and(|status| status != "ok")
     }
 
     /// Reports why a replay of the append only file was incomplete, or could be.
-    fn replay(&mut self, readings: &Readings) {
-        if field(self.info, "aof_enabled") != Some("1") {
+    fn replay(&mut self) {
+        if field(&self.readings.info, "aof_enabled") != Some("1") {
             return;
         }
 
-        if let Some(count @ 1..) = dropped_commands(self.info) {
-            self.found.push(FindingKind::Other {
-                severity: Severity::Warning,
-                what: format!(
+        if let Some(count @ 1..) = dropped_commands(&self.readings.info) {
+            self.add(Code::AofReplayDenied.warning(format!(
                     "dropped commands when it read its append only file (unexpected_error_replies:{count}), so \
                      restarts lose locks and cost a quarantine"
-                ),
-                advice: Some(
-                    "add `~* +@all` to the default user in the server's ACL file; that user can stay \
-                     disabled".to_owned(),
-                ),
-            });
+                )).with_advice("add `~* +@all` to the default user in the server's ACL file; that user can stay \
+                     disabled"));
         }
 
-        if readings.loads_truncated_aof && self.found.iter().any(|kind| matches!(kind, FindingKind::Durable))
-        {
-            self.found.push(FindingKind::Other {
-                severity: Severity::Note,
-                what: "would start from a truncated append only file (aof-load-truncated yes)".to_owned(),
-                advice: Some(
-                    "with trustAof, set aof-load-truncated no, and delete damaged data instead of repairing it"
-                        .to_owned(),
-                ),
-            });
+        let is_durable = self.found.iter().any(|found| found.code == Code::Durable);
+        if is_durable && self.readings.settings.is("aof-load-truncated", "yes") {
+            self.add(Code::AofTruncation.note("would start from a truncated append only file (aof-load-truncated yes)").with_advice("with trustAof, set aof-load-truncated no, and delete damaged data instead of repairing it"));
         }
     }
 
     /// Reports if `repl-backlog-ttl` cannot be read on Redis 6. That version does not count the
     /// bytes that it received as a replica, so the restart guard needs the setting to tell a
     /// harmless backup from replaced data.
-    fn replicas(&mut self, readings: &Readings, client: &Client<'_>) {
-        if client.has_guard
-            && field(self.info, "total_net_repl_input_bytes").is_none()
-            && let Err(why) = &readings.settings[0]
+    fn replicas(&mut self) {
+        if self.client.has_guard
+            && field(&self.readings.info, "total_net_repl_input_bytes").is_none()
+            && let Err(why) = self.readings.settings.get("appendfsync")
         {
             let what = "whether a backup that connects as a replica causes a quarantine (repl-backlog-ttl)";
-            self.unread.push((what.to_owned(), why.clone()));
+            self.unread.push((what.to_owned(), why));
         }
     }
 
     /// Reports a server that would keep granting locks as a replica.
-    fn demotion(&mut self, readings: &Readings) {
-        if !readings.hides_demotion {
+    fn demotion(&mut self) {
+        if !self.client.relies_on_read_only || !self.readings.settings.is("replica-read-only", "no") {
             return;
         }
 
-        self.found.push(FindingKind::Other {
-            severity: Severity::Warning,
-            what: "would keep granting locks after a failover has made it a replica (replica-read-only no)"
-                .to_owned(),
-            advice: Some("set `replica-read-only yes` there".to_owned()),
-        });
+        self.add(
+            Code::WritableReplica
+                .warning(
+                    "would keep granting locks after a failover has made it a replica (replica-read-only no)",
+                )
+                .with_advice("set `replica-read-only yes` there"),
+        );
     }
 
     fn forgets(&mut self, persistence: Persistence) {
-        self.found.push(FindingKind::ForgetsOnRestart { persistence });
+        self.add(FindingKind::ForgetsOnRestart { persistence });
     }
 
-    fn idle_timeout(&mut self, readings: &Readings) {
-        let [_, _, timeout, ..] = &readings.settings;
-        let timeout = match timeout {
+    fn idle_timeout(&mut self) {
+        let timeout = match self.readings.settings.get("timeout") {
             Ok(timeout) => timeout,
-            Err(why) => return self.unread.push(("timeout".to_owned(), why.clone())),
+            Err(why) => return self.unread.push(("timeout".to_owned(), why)),
         };
 
         match timeout.parse() {
             Ok(0) => {}
-            Ok(seconds) => self.found.push(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) }),
+            Ok(seconds) => self.add(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) }),
             Err(_) => self.unread.push(("timeout".to_owned(), Unread::new("it is not a number"))),
         }
     }
 
-    fn connection_limit(&mut self, readings: &Readings) {
+    fn connection_limit(&mut self) {
         // Only newer versions report the limit in INFO.
-        let [_, _, _, maxclients, _] = &readings.settings;
+        let maxclients = self.readings.settings.get("maxclients");
         let limit = match (self.number("maxclients"), maxclients) {
             (Some(limit), _) => Some(limit),
             (None, Ok(setting)) => setting.parse().ok(),
-            (None, Err(why)) => return self.unread.push(("maxclients".to_owned(), why.clone())),
+            (None, Err(why)) => return self.unread.push(("maxclients".to_owned(), why)),
         };
 
         let Some((clients, limit)) = self.number("connected_clients").zip(limit) else {
@@ -327,55 +359,56 @@ impl Judgement<'_> {
         // unless the clients alone reach the threshold.
         let has_many_clients = Level::of_usage(clients, limit).is_above();
         if let Some(finding) = forecast.finding.clone() {
-            self.found.push(if has_many_clients { finding } else { as_note(&finding) });
+            self.add(if has_many_clients {
+                finding
+            } else {
+                finding.reworded(Severity::Note, finding.to_string())
+            });
         }
         self.forecasts.push(forecast);
     }
 
-    fn permissions(&mut self, readings: &Readings, client: &Client<'_>) {
-        let missing = match &readings.missing {
+    fn permissions(&mut self) {
+        let missing = match &self.readings.missing {
             Ok(missing) => missing,
             Err(why) => {
-                let what = format!("the permissions of user {}", client.user);
+                let what = format!("the permissions of user {}", self.client.user);
                 return self.unread.push((what, why.clone()));
             }
         };
 
         let finding = if !missing.is_empty() {
-            FindingKind::NotPermitted { user: client.user.to_owned(), missing: missing.clone() }
-        } else if readings.must_poll {
-            FindingKind::Other {
-                severity: Severity::Note,
-                what: "does not allow CLIENT TRACKING, so waiters poll and are not served in order"
-                    .to_owned(),
-                advice: Some(format!("ACL SETUSER {} +client|tracking", Readable(client.user))),
-            }
+            FindingKind::NotPermitted { user: self.client.user.to_owned(), missing: missing.clone() }.into()
+        } else if self.readings.must_poll {
+            Code::NoTracking
+                .note("does not allow CLIENT TRACKING, so waiters poll and are not served in order")
+                .with_advice(format!("ACL SETUSER {} +client|tracking", Readable(self.client.user)))
         } else {
-            FindingKind::Permitted
+            FindingKind::Permitted.into()
         };
-        self.found.push(finding);
+        self.add(finding);
     }
 
-    fn encryption(&mut self, client: &Client<'_>) {
-        if client.has_tls {
-            self.found.push(FindingKind::Encrypted);
-        } else if !is_this_machine(client.host) {
-            self.found.push(FindingKind::PlainText);
+    fn encryption(&mut self) {
+        if self.client.has_tls {
+            self.add(FindingKind::Encrypted);
+        } else if !is_this_machine(self.client.host) {
+            self.add(FindingKind::PlainText);
         }
     }
 
     /// Reports a server that anybody can use without a password.
-    fn password(&mut self, readings: &Readings, client: &Client<'_>) {
-        match &readings.open {
-            Some(Ok(true)) if client.user == "default" => self.found.push(FindingKind::UnusedPassword),
-            Some(Ok(true)) => self.found.push(FindingKind::NoPassword),
+    fn password(&mut self) {
+        match &self.readings.open {
+            Some(Ok(true)) if self.client.user == "default" => self.add(FindingKind::UnusedPassword),
+            Some(Ok(true)) => self.add(FindingKind::NoPassword),
             Some(Ok(false)) => {}
             Some(Err(why)) => {
                 self.unread.push(("whether its default user has a password".to_owned(), why.clone()));
             }
             // This client has connected as the default user, without a password.
-            None if !client.has_password && !is_this_machine(client.host) => {
-                self.found.push(FindingKind::NoPassword);
+            None if !self.client.has_password && !is_this_machine(self.client.host) => {
+                self.add(FindingKind::NoPassword);
             }
             None => {}
         }
@@ -384,19 +417,23 @@ impl Judgement<'_> {
     /// Reports everything that could not be read, grouped by reason.
     fn unreadable(&mut self) {
         for (what, Unread { reason, .. }) in std::mem::take(&mut self.unread) {
-            let known = self.found.iter_mut().find_map(|kind| match kind {
+            let known = self.found.iter_mut().find_map(|found| match &mut found.kind {
                 FindingKind::Unreadable { what, reason: known } if *known == reason => Some(what),
                 _ => None,
             });
             match known {
                 Some(list) => list.push(what),
-                None => self.found.push(FindingKind::Unreadable { what: vec![what], reason }),
+                None => self.add(FindingKind::Unreadable { what: vec![what], reason }),
             }
         }
     }
 
+    fn add(&mut self, finding: impl Into<CodedKind>) {
+        self.found.push(finding.into());
+    }
+
     fn number(&self, name: &str) -> Option<u64> {
-        field(self.info, name)?.parse().ok()
+        field(&self.readings.info, name)?.parse().ok()
     }
 
     fn not_in_info(&mut self, name: &str) {
@@ -410,22 +447,18 @@ fn refuses_all_writes(refusal: &Failure) -> bool {
     refusal.kind == NodeErrorKind::ReadOnly || refusal.cause == Cause::ClusterDown
 }
 
-fn as_note(finding: &FindingKind) -> FindingKind {
-    FindingKind::Other { severity: Severity::Note, what: finding.to_string(), advice: finding.advice() }
-}
-
 /// The findings for a server that syncs each write.
-fn durability(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
+fn durability(readings: &Readings, client: &Client<'_>) -> Vec<CodedKind> {
     let defects = aof::defects(readings);
     if defects.is_empty() {
-        return vec![FindingKind::Durable];
+        return vec![FindingKind::Durable.into()];
     }
 
     let severity = if client.trusts_aof { Severity::Warning } else { Severity::Note };
-    let findings = defects.iter().map(|defect| FindingKind::Other {
-        severity,
-        what: format!("can lose locks in a restart: {}", defect.cause),
-        advice: Some(defect.remedy.to_owned()),
+    let findings = defects.iter().map(|defect| {
+        Code::AofUnreliable
+            .finding(severity, format!("can lose locks in a restart: {}", defect.cause))
+            .with_advice(defect.remedy)
     });
     findings.collect()
 }

@@ -51,7 +51,7 @@ impl<'a> Memory<'a> {
 
     /// The finding for nearly full memory, if any. A cache gets it too, because it can evict locks.
     pub(super) fn finding(&self) -> Option<FindingKind> {
-        self.usage().finding
+        Some(self.usage().finding?.kind)
     }
 
     /// Rates how close the server is to refusing locks.

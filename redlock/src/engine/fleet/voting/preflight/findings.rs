@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity, offsets};
-use crate::node::{ClockReading, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine};
+use super::{Criteria, ExaminedNode, Finding, FindingKind, offsets};
+use crate::node::{
+    ClockReading, Code, CodedKind, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
+};
 
 /// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves
 /// too little headroom for a latency spike.
@@ -13,16 +15,16 @@ const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 /// All findings: first those about the nodes together, then those of each node.
 pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for kind in fleet_findings(examined, criteria) {
-        let fitted_advice = if let [only] = examined { own_advice(only, &kind) } else { None };
-        findings.push(Finding { fitted_advice, ..Finding::new(None, kind) });
+    for found in fleet_findings(examined, criteria) {
+        let fitted_advice = if let [only] = examined { own_advice(only, &found.kind) } else { None };
+        findings.push(Finding { fitted_advice, ..found.about(None) });
     }
 
     let median = MedianClock::of(examined);
     for node in examined {
-        for kind in node_findings(node, median.as_ref(), criteria) {
-            let fitted_advice = own_advice(node, &kind);
-            let finding = Finding { fitted_advice, ..Finding::new(Some(Arc::clone(&node.address)), kind) };
+        for found in node_findings(node, median.as_ref(), criteria) {
+            let fitted_advice = own_advice(node, &found.kind);
+            let finding = Finding { fitted_advice, ..found.about(Some(Arc::clone(&node.address))) };
             findings.push(with_limit_of_votes(finding, node, examined, criteria));
         }
     }
@@ -49,24 +51,22 @@ fn with_limit_of_votes(
 
     let Some(forecast) = offsets::forecast(node, examined, criteria) else { return finding };
     if is_tolerated && forecast.level == Level::Uncertain {
-        return Finding::new(finding.node, uncertain_clock());
+        return uncertain_clock().about(finding.node);
     }
 
     let fitted_advice = forecast.advice();
     match forecast.finding {
-        Some(kind) => Finding { kind, fitted_advice, is_tolerated, ..finding },
+        Some(found) => Finding { fitted_advice, is_tolerated, ..found.about(finding.node) },
         None => finding,
     }
 }
 
 /// The finding for a clock that may be too far off. It is only a note, because a slow link can make
 /// a correct clock look wrong.
-fn uncertain_clock() -> FindingKind {
-    FindingKind::Other {
-        severity: Severity::Note,
-        what: "its clock may be too far from the others, but the replies were too slow to tell".to_owned(),
-        advice: Some("if this persists, synchronise the clocks: let NTP slew them on all nodes".to_owned()),
-    }
+fn uncertain_clock() -> CodedKind {
+    Code::ClockUncertain
+        .note("its clock may be too far from the others, but the replies were too slow to tell")
+        .with_advice("if this persists, synchronise the clocks: let NTP slew them on all nodes")
 }
 
 /// The backend's own advice for a finding, if it has any. It replaces the general advice.
@@ -77,42 +77,43 @@ fn own_advice(node: &ExaminedNode, kind: &FindingKind) -> Option<String> {
 }
 
 /// The findings about one node's settings, clock and speed, or about its failure.
-fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Criteria) -> Vec<FindingKind> {
+fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Criteria) -> Vec<CodedKind> {
     let examination = match &node.reply {
         Ok((_, examination)) => examination,
-        Err(error) => return vec![judge_failure(error)],
+        Err(error) => return vec![judge_failure(error).into()],
     };
 
-    let found = examination.findings.iter().cloned();
-    let mut kinds: Vec<_> = found.map(|kind| apply_settings(kind, &node.address, criteria)).collect();
+    let found = examination.coded_findings().into_iter();
+    let mut kinds: Vec<_> = found.map(|found| apply_settings(found, &node.address, criteria)).collect();
     // Passed checks are findings too. So an empty list means that nothing is known.
     if kinds.is_empty() {
-        kinds.push(FindingKind::NotExamined);
+        kinds.push(FindingKind::NotExamined.into());
     }
 
     if let Some(median) = median {
-        kinds.extend(median.judge(examination, criteria));
+        kinds.extend(median.judge(examination, criteria).map(CodedKind::from));
     }
-    kinds.extend(judge_speed(examination, criteria));
+    kinds.extend(judge_speed(examination, criteria).map(CodedKind::from));
     kinds
 }
 
 /// Adjusts the findings whose severity depends on the client's settings.
-fn apply_settings(kind: FindingKind, node: &Arc<str>, criteria: Criteria) -> FindingKind {
-    match kind {
+fn apply_settings(found: CodedKind, node: &Arc<str>, criteria: Criteria) -> CodedKind {
+    match found.kind {
         FindingKind::Evicts { policy, maxmemory: 1.. } | FindingKind::MayEvict { policy }
             if criteria.allow_eviction =>
         {
-            FindingKind::EvictionAllowed { policy }
+            FindingKind::EvictionAllowed { policy }.into()
         }
         FindingKind::Unidentified { field } if criteria.quorum.nodes() > 1 => {
             let detail = format!(
                 "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
                  nodes; use it as the only node, or replace it"
             );
-            FindingKind::Unusable { error: NodeError::not_applied(node, NodeErrorKind::Unsupported, detail) }
+            let error = NodeError::not_applied(node, NodeErrorKind::Unsupported, detail);
+            FindingKind::Unusable { error }.into()
         }
-        kind => kind,
+        _ => found,
     }
 }
 
@@ -128,19 +129,19 @@ fn judge_failure(error: &NodeError) -> FindingKind {
 }
 
 /// The findings that concern several nodes, or their number.
-fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
+fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> Vec<CodedKind> {
     let nodes = examined.len();
     let replies: Vec<_> = examined.iter().filter_map(NodeFacts::of).collect();
     let mut kinds = Vec::new();
 
     if replies.len() < criteria.quorum.size() {
-        kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() });
+        kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() }.into());
     }
-    kinds.extend(same_servers(&replies));
+    kinds.extend(same_servers(&replies).into_iter().map(CodedKind::from));
     // Report a single point of failure only if the node has a `host`. A node without one runs
     // inside this process, or on several machines.
     if nodes == 1 && replies.iter().any(|node| node.examination.host.is_some()) {
-        kinds.push(FindingKind::SingleNode);
+        kinds.push(FindingKind::SingleNode.into());
     }
 
     if !criteria.restart_guard && replies.iter().any(NodeFacts::may_lose_data) {
@@ -151,28 +152,27 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         } else {
             "use independent servers with restartGuard = true if two holders would do harm"
         };
-        kinds.push(FindingKind::Other {
-            severity: Severity::Note,
-            what: "the restart guard is off: a node that loses its data can grant a held lock again"
-                .to_owned(),
-            advice: Some(advice.to_owned()),
-        });
+        kinds.push(
+            Code::NoRestartGuard
+                .note("the restart guard is off: a node that loses its data can grant a held lock again")
+                .with_advice(advice),
+        );
     }
 
     // An even number of nodes is wasteful: with a majority quorum, four nodes tolerate one failure,
     // just as three do.
     if nodes.is_multiple_of(2) {
-        kinds.push(FindingKind::EvenNodes { nodes });
+        kinds.push(FindingKind::EvenNodes { nodes }.into());
     }
-    kinds.extend(same_hosts(&replies));
+    kinds.extend(same_hosts(&replies).into_iter().map(CodedKind::from));
 
     if let Some(versions) = differing(&replies, |node| node.identity.version.clone()) {
-        kinds.push(FindingKind::VersionsDiffer { versions });
+        kinds.push(FindingKind::VersionsDiffer { versions }.into());
     }
     if let Some(policies) = differing(&replies, |node| node.examination.eviction_policy.clone()) {
-        kinds.push(FindingKind::PoliciesDiffer { policies });
+        kinds.push(FindingKind::PoliciesDiffer { policies }.into());
     }
-    kinds.into_iter()
+    kinds
 }
 
 /// A node whose examination has succeeded.

@@ -11,7 +11,7 @@ use std::ptr;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode};
-use crate::node::{CLOCK_ADVICE, ClockReading, FindingKind, Forecast, Hazard, Level, Severity};
+use crate::node::{CLOCK_ADVICE, ClockReading, Code, FindingKind, Forecast, Hazard, Level};
 
 const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
     servers running, and synchronise the clocks: let NTP slew them on all nodes";
@@ -88,8 +88,7 @@ fn forecast_without(
         down.address,
         permitted_offset(criteria),
     );
-    let advice = Some(CLOCK_ADVICE.to_owned());
-    let finding = FindingKind::Other { severity: Severity::Warning, what, advice };
+    let finding = Code::ClockOffset.warning(what).with_advice(CLOCK_ADVICE);
     Some(Forecast::new(Hazard::Clock, level(own, &remaining, criteria), finding))
 }
 

@@ -1,7 +1,6 @@
 //! The result of preflight, and how it is printed.
 
 use std::fmt;
-use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,8 @@ use crate::telemetry::events;
 const COLUMN: usize = 9;
 
 /// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the
-/// good ones last, and identical findings on several nodes in one paragraph. The text never
+/// good ones last, and identical findings on several nodes in one paragraph. The description of
+/// each problem or note ends with its [code](Finding::code) in square brackets. The text never
 /// contains passwords or control characters.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -199,8 +199,8 @@ impl Report {
         let warnings =
             problems.filter(|found| is_configuration_problem(&found.kind) || refuses_writes(&found.kind));
 
-        for Paragraph { text, advice, nodes } in paragraphs(warnings) {
-            events::preflight_warning(&join(&nodes), &text, &advice.unwrap_or_default());
+        for Paragraph { code, text, advice, nodes } in paragraphs(warnings) {
+            events::preflight_warning(&join(&nodes), code, &text, &advice.unwrap_or_default());
         }
     }
 
@@ -229,10 +229,9 @@ impl Report {
             return finding.clone();
         }
 
-        let good = self.of(Severity::Good).map(|other| &other.kind);
-        let same_check = good.filter(|kind| discriminant(*kind) == discriminant(&finding.kind));
-        let worst = same_check.max_by_key(|kind| measured_time(kind)).unwrap_or(&finding.kind);
-        Finding::new(finding.node.clone(), worst.clone())
+        let same_check = self.of(Severity::Good).filter(|other| other.code() == finding.code());
+        let worst = same_check.max_by_key(|other| measured_time(&other.kind)).unwrap_or(finding);
+        Finding::new(finding.node.clone(), worst.kind.clone())
     }
 
     /// The nodes that a paragraph is about; `None` if it is about all of them together.
@@ -292,7 +291,9 @@ pub(crate) struct OneLine<'a>(pub(crate) &'a [Finding]);
 
 impl fmt::Display for OneLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, Paragraph { text, advice, nodes }) in paragraphs(self.0.iter()).into_iter().enumerate() {
+        for (index, Paragraph { text, advice, nodes, .. }) in
+            paragraphs(self.0.iter()).into_iter().enumerate()
+        {
             f.write_str(if index == 0 { "" } else { "; " })?;
             if !nodes.is_empty() {
                 write!(f, "{}: ", join(&nodes))?;
@@ -308,20 +309,22 @@ impl fmt::Display for OneLine<'_> {
 
 /// One finding, with the nodes that have it. No nodes if it concerns all of them together.
 struct Paragraph<'a> {
+    code: &'static str,
     text: String,
     advice: Option<String>,
     nodes: Vec<&'a Arc<str>>,
 }
 
-/// Merges the findings of single nodes that have the same text and advice.
+/// Merges the findings of single nodes that have the same code, text and advice.
 fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<'a>> {
     let mut paragraphs: Vec<Paragraph<'a>> = Vec::new();
     for finding in findings {
+        let code = finding.code();
         let text = finding.kind.to_string();
         let advice = finding.advice();
 
         let mut of_nodes = paragraphs.iter_mut().filter(|known| !known.nodes.is_empty());
-        match of_nodes.find(|known| known.text == text && known.advice == advice) {
+        match of_nodes.find(|known| known.code == code && known.text == text && known.advice == advice) {
             Some(known) => {
                 known.nodes.extend(&finding.node);
                 // Name each node only once, even if several of its servers have the same finding.
@@ -329,7 +332,7 @@ fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<
             }
             None => {
                 let nodes = finding.node.iter().collect();
-                paragraphs.push(Paragraph { text, advice, nodes });
+                paragraphs.push(Paragraph { code, text, advice, nodes });
             }
         }
     }
@@ -382,10 +385,10 @@ impl Report {
 
     /// Writes the paragraphs of one severity. Each alternative in the advice gets its own line.
     fn write_findings(&self, f: &mut fmt::Formatter<'_>, severity: Severity) -> fmt::Result {
-        for Paragraph { text, advice, nodes } in paragraphs(self.of(severity)) {
+        for Paragraph { code, text, advice, nodes } in paragraphs(self.of(severity)) {
             match self.subject(&nodes) {
-                Some(subject) => writeln!(f, "\n{severity:COLUMN$}{subject}\n{:COLUMN$}{text}", "")?,
-                None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
+                Some(subject) => writeln!(f, "\n{severity:COLUMN$}{subject}\n{:COLUMN$}{text} [{code}]", "")?,
+                None => writeln!(f, "\n{severity:COLUMN$}{text} [{code}]")?,
             }
 
             if let Some(advice) = advice {

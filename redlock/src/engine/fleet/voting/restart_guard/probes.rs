@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::RestartGuardState;
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{FindingKind, Identity, Node, NodeError, Severity};
+use crate::node::{Code, CodedKind, Identity, Node, NodeError};
 use crate::protocol::safety::membership::{self, RosterCopy};
 use crate::protocol::safety::restart::ObservedNode;
 use crate::protocol::safety::verdict::Probe;
@@ -63,7 +63,7 @@ impl RestartGuardState {
     }
 
     /// Returns findings about conflicting or unfinished node set changes that the rosters show.
-    pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<FindingKind> {
+    pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<CodedKind> {
         let seen = known_states(nodes);
         let verdicts = &self.state().verdicts;
         let fleet = verdicts.judgement(&seen).agreed.ours.fleet;
@@ -76,8 +76,8 @@ impl RestartGuardState {
                  clients with different lists do not exclude each other",
                 servers.join(", ")
             );
-            let advice = "stop the clients of one list, and then finish the other change".to_owned();
-            findings.push(FindingKind::Other { severity: Severity::Error, what, advice: Some(advice) });
+            let advice = "stop the clients of one list, and then finish the other change";
+            findings.push(Code::NodeSetConflict.error(what).with_advice(advice));
         }
 
         if let Some((number, members)) = membership::pending_plan(fleet, &list) {
@@ -85,8 +85,8 @@ impl RestartGuardState {
             let what = format!(
                 "a pending change, which would create node set {number} ({addresses}), blocks all other changes"
             );
-            let advice = "if it was interrupted, repeat it, or delete its plan with --abandon".to_owned();
-            findings.push(FindingKind::Other { severity: Severity::Note, what, advice: Some(advice) });
+            let advice = "if it was interrupted, repeat it, or delete its plan with --abandon";
+            findings.push(Code::PendingChange.note(what).with_advice(advice));
         }
 
         findings

@@ -3,6 +3,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::backend::redis::codec::failure::verbatim;
+use crate::backend::redis::session::preflight::settings::Settings;
 use crate::node::Severity;
 
 /// The INFO of a healthy server, with these lines replaced.
@@ -30,15 +31,25 @@ fn info(changed: &[(&str, &str)]) -> String {
     good.iter().map(line).collect()
 }
 
+/// The settings of a healthy server, with these replaced.
+fn settings(changed: &[(&'static str, Result<&str, Unread>)]) -> Settings {
+    let good = [("appendfsync", "always"), ("save", ""), ("timeout", "0"), ("maxclients", "10000")];
+    let known = changed.iter().cloned().chain(good.map(|(name, value)| (name, Ok(value))));
+    let known = known.map(|(name, value)| (name, value.map(str::to_owned)));
+
+    // The first entry of a name counts.
+    Settings(known.chain(unreadable_settings().0).collect())
+}
+
+fn unreadable_settings() -> Settings {
+    Settings(needed_settings().into_iter().map(|name| (name, Err(denied()))).collect())
+}
+
 fn readings(info: String) -> Readings {
-    let settings = ["always", "", "0", "10000", "yes"].map(|value| Ok(value.to_owned()));
     Readings {
         info,
-        settings,
-        loads_truncated_aof: false,
-        repairs_aof: false,
+        settings: settings(&[]),
         may_reply_early: false,
-        hides_demotion: false,
         refusal: None,
         missing: Ok(Vec::new()),
         must_poll: false,
@@ -54,6 +65,7 @@ const HERE: Client<'_> = Client {
     has_password: false,
     has_guard: true,
     trusts_aof: false,
+    relies_on_read_only: true,
 };
 
 fn bad(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
@@ -82,7 +94,8 @@ fn healthy_server_passes() {
 
 #[test]
 fn every_aof_defect_gets_its_remedy() {
-    let readings = Readings { repairs_aof: true, may_reply_early: true, ..readings(info(&[])) };
+    let settings = settings(&[(REPAIR_LIMIT, Ok("4096"))]);
+    let readings = Readings { settings, may_reply_early: true, ..readings(info(&[])) };
 
     for (trusts_aof, severity) in [(true, Severity::Warning), (false, Severity::Note)] {
         let found = bad(&readings, &Client { trusts_aof, ..HERE });
@@ -96,7 +109,7 @@ fn every_aof_defect_gets_its_remedy() {
 
 #[test]
 fn unreadable_io_threads_are_left_to_the_operator() {
-    let settings = [(); 5].map(|()| Err(denied()));
+    let settings = unreadable_settings();
     let setup = aof::setup(&Readings { settings, may_reply_early: true, ..readings(info(&[])) }, "locker");
 
     assert_eq!(setup.defects, []);
@@ -106,17 +119,9 @@ fn unreadable_io_threads_are_left_to_the_operator() {
 #[test]
 fn empty_info_is_only_unknown() {
     let readings = Readings {
-        info: String::new(),
-        settings: [(); 5].map(|()| Err(denied())),
-        loads_truncated_aof: false,
-        repairs_aof: false,
-        may_reply_early: false,
-        hides_demotion: false,
-        refusal: None,
+        settings: unreadable_settings(),
         missing: Err(Unread::new("ERR unknown subcommand")),
-        must_poll: false,
-        open: None,
-        may_replay: None,
+        ..readings(String::new())
     };
 
     let kinds = judge(&readings, &HERE).findings;
@@ -176,7 +181,7 @@ fn connection_limit_falls_back_to_config() {
     assert!(bad(&readings(old("3")), &HERE).is_empty());
     assert!(matches!(bad(&readings(old("9500")), &HERE)[..], [FindingKind::ClientsNearlyFull { .. }]));
     let mut unread = readings(old("9500"));
-    unread.settings[3] = Err(denied());
+    unread.settings = settings(&[("maxclients", Err(denied()))]);
     assert!(
         matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["maxclients"])
     );
@@ -185,7 +190,7 @@ fn connection_limit_falls_back_to_config() {
 #[test]
 fn aof_with_unreadable_settings_is_not_durable() {
     let mut unread = readings(info(&[]));
-    unread.settings[0] = Err(denied());
+    unread.settings = settings(&[("appendfsync", Err(denied()))]);
     let kinds = judge(&unread, &HERE).findings;
     assert!(!kinds.iter().any(|kind| matches!(kind, FindingKind::Durable)));
     assert!(
@@ -193,7 +198,7 @@ fn aof_with_unreadable_settings_is_not_durable() {
     );
     // INFO shows that there is no AOF, even if the settings cannot be read.
     let mut unread = readings(info(&[("aof_enabled", "0")]));
-    unread.settings[1] = Err(denied());
+    unread.settings = settings(&[("save", Err(denied()))]);
     let expected = Persistence::NoAppendOnlyFile;
     assert!(
         matches!(&bad(&unread, &HERE)[..], [FindingKind::ForgetsOnRestart { persistence }] if *persistence == expected)
@@ -204,7 +209,7 @@ fn aof_with_unreadable_settings_is_not_durable() {
 fn unreadable_backlog_ttl_is_reported_where_it_matters() {
     let unread = |info: String, client: &Client<'_>| {
         let mut readings = readings(info);
-        readings.settings[0] = Err(denied());
+        readings.settings = settings(&[("appendfsync", Err(denied()))]);
         bad(&readings, client).iter().any(|kind| kind.to_string().contains("repl-backlog-ttl"))
     };
     let old = info(&[]).replace("total_net_repl_input_bytes:0\r\n", "");
@@ -285,16 +290,17 @@ proptest! {
     #[test]
     fn durable_and_permitted_need_evidence(
         lines in vec(("[a-z_]{1,5}|aof_enabled|maxmemory|used_memory|maxmemory_policy|maxclients", "[01]|-?[0-9]{1,22}|noeviction|[ -~]{0,9}"), 0..12),
-        settings in vec(prop_oneof![Just(None), Just(Some("always".to_owned())), "[ -~]{0,9}".prop_map(Some)], 5),
+        values in vec(prop_oneof![Just(None), Just(Some("always".to_owned())), "[ -~]{0,9}".prop_map(Some)], needed_settings().len()),
         missing in prop_oneof![Just(None), vec("[A-Z]{3}", 0..2).prop_map(Some)],
     ) {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
-        let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
+        let values = values.into_iter().map(|value| value.ok_or_else(denied));
+        let settings = Settings(needed_settings().into_iter().zip(values).collect());
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, may_reply_early: false, hides_demotion: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
+        let readings = Readings { settings, missing: may, ..readings(info) };
         let kinds = judge(&readings, &HERE).findings;
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
-        let is_always = settings[0].as_deref() == Some("always");
+        let is_always = readings.settings.is("appendfsync", "always");
         prop_assert!(!has(|kind| matches!(kind, FindingKind::Durable)) || is_always);
         prop_assert_eq!(has(|kind| matches!(kind, FindingKind::Permitted)), missing.is_some_and(|list| list.is_empty()));
         let policy = eviction_policy(&readings.info) == Some("noeviction");

@@ -1,6 +1,7 @@
 use super::super::Report;
 use super::*;
 use crate::id::{Instant, Ttl};
+use crate::node::Severity;
 use crate::protocol::{DriftFactor, Quorum};
 
 /// 10 s of TTL: 102 ms are allowed for drift.

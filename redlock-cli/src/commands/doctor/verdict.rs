@@ -1,0 +1,75 @@
+//! The last line of the report, which says whether locks work.
+
+use redlock::Readiness;
+use redlock::preflight::{Report, Severity};
+
+use super::attempt::{self, Attempt};
+use super::space;
+use crate::readiness;
+use crate::terminal::Tone;
+
+pub(super) struct Verdict {
+    pub(super) tone: Tone,
+    pub(super) text: String,
+    /// Whether locks can be acquired, and relied on. If not, `--ignore` has no effect on the exit
+    /// code.
+    pub(super) locks_work: bool,
+}
+
+impl Verdict {
+    /// The most urgent statement: first about the nodes, then about the trial, and then about
+    /// lesser findings.
+    pub(super) fn of(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> Self {
+        const NOT_FIT: &str = "Not fit for locks: see the errors.";
+
+        let worst = report.worst();
+        if worst == Severity::Error && (readiness.start_error.is_some() || readiness.is_new()) {
+            return Self::broken(NOT_FIT);
+        }
+        if !readiness.is_ready() && !readiness.is_new() {
+            return Self::broken(readiness::sentence(readiness));
+        }
+        if worst == Severity::Warning && readiness.is_new() {
+            return Self::working(Tone::Warning, "Run `redlock wait` next; see the warnings.");
+        }
+        if worst == Severity::Warning && space::is_reported(report) {
+            return Self::broken("A directory is full, so locks can fail: see the warnings.");
+        }
+
+        if attempt.and_then(Attempt::error).is_some() {
+            return Self::broken("The nodes look ready, but the trial lock has failed.");
+        }
+
+        let failed = attempt.map(Attempt::failed).unwrap_or_default();
+        if !failed.is_empty() {
+            let text = format!(
+                "A plain lock can be acquired, but these features failed: {}.",
+                attempt::names(&failed)
+            );
+            return Self::working(Tone::Bad, text);
+        }
+
+        let (tone, text) = match worst {
+            // The node with the error still votes, as behind a load balancer.
+            Severity::Error if readiness.obstacles.is_empty() => return Self::broken(NOT_FIT),
+            Severity::Error => {
+                (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.")
+            }
+            Severity::Warning if super::has_none_to_spare(readiness) => {
+                (Tone::Warning, "Locks work, but the next failure stops them.")
+            }
+            Severity::Warning => (Tone::Warning, "Locks work; see the warnings."),
+            Severity::Unknown => (Tone::Good, "No problem was found, but some settings could not be read."),
+            _ => (Tone::Good, "All checks passed."),
+        };
+        Self::working(tone, text)
+    }
+
+    fn working(tone: Tone, text: impl Into<String>) -> Self {
+        Self { tone, text: text.into(), locks_work: true }
+    }
+
+    fn broken(text: impl Into<String>) -> Self {
+        Self { tone: Tone::Bad, text: text.into(), locks_work: false }
+    }
+}

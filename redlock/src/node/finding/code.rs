@@ -1,0 +1,181 @@
+//! The stable names of findings.
+//!
+//! One cause has one code on every store. Operators put codes into their scripts, so a code is
+//! never renamed or removed. Each one needs a row in `docs/runbook.md`.
+
+use super::FindingKind;
+
+macro_rules! codes {
+    ($($code:ident = $name:literal,)*) => {
+        /// The cause of a finding.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Code {
+            $($code,)*
+        }
+
+        impl Code {
+            /// The names of all codes, whichever stores are compiled in.
+            pub(super) const NAMES: &'static [&'static str] = &[$(Self::$code.name(),)*];
+
+            pub(crate) const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$code => $name,)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    // The nodes together.
+    NoQuorum = "no-quorum",
+    SingleServer = "single-server",
+    EvenCount = "even-count",
+    SameHost = "same-host",
+    SameServer = "same-server",
+    NoRestartGuard = "no-restart-guard",
+    VersionsDiffer = "versions-differ",
+    PoliciesDiffer = "policies-differ",
+    NodeSetConflict = "node-set-conflict",
+    PendingChange = "pending-change",
+
+    // Servers that do not serve.
+    Unreachable = "unreachable",
+    Unusable = "unusable",
+    Loading = "loading",
+    RefusesWrites = "refuses-writes",
+    MemberDown = "member-down",
+    MemberUnchecked = "member-unchecked",
+    MembersUnlisted = "members-unlisted",
+    CorruptData = "corrupt-data",
+    UnknownVersion = "unknown-version",
+    Proxy = "proxy",
+
+    // Addresses.
+    SeveralStores = "several-stores",
+    StrayAddress = "stray-address",
+    AddressUnchecked = "address-unchecked",
+
+    // Limits.
+    MemoryNearlyFull = "memory-nearly-full",
+    ConnectionsNearlyFull = "connections-nearly-full",
+    QuotaNearlyFull = "quota-nearly-full",
+    DiskFails = "disk-fails",
+    CertificateExpires = "certificate-expires",
+    SlowReplies = "slow-replies",
+    ClosesIdle = "closes-idle",
+    ShortSessions = "short-sessions",
+
+    // Ways to lose a lock.
+    Eviction = "eviction",
+    HasEvicted = "has-evicted",
+    SlabReassign = "slab-reassign",
+    FlushAllowed = "flush-allowed",
+    RestartLosesLocks = "restart-loses-locks",
+    AofUnreliable = "aof-unreliable",
+    AofReplayDenied = "aof-replay-denied",
+    AofTruncation = "aof-truncation",
+    AofDistrusted = "aof-distrusted",
+    NoServerId = "no-server-id",
+    ClockOffset = "clock-offset",
+    ClockUncertain = "clock-uncertain",
+    ClearedAtLogout = "cleared-at-logout",
+    ClearedAtReboot = "cleared-at-reboot",
+
+    // Replication.
+    HasReplicas = "has-replicas",
+    MissingReplicas = "missing-replicas",
+    WritableReplica = "writable-replica",
+    ClusterMember = "cluster-member",
+    IsolatedMaster = "isolated-master",
+    ReplicaLagUnknown = "replica-lag-unknown",
+    UnprotectedFailover = "unprotected-failover",
+    UnconfirmedGrants = "unconfirmed-grants",
+    SentinelDown = "sentinel-down",
+    SentinelDisagrees = "sentinel-disagrees",
+    ReplicaDown = "replica-down",
+
+    // Access.
+    NotPermitted = "not-permitted",
+    NoTracking = "no-tracking",
+    PlainText = "plain-text",
+    MixedSchemes = "mixed-schemes",
+    NoLogin = "no-login",
+    UnusedPassword = "unused-password",
+    UnreadableSetting = "unreadable-setting",
+    NotExamined = "not-examined",
+
+    // The client's settings.
+    LookAlikeCharacter = "look-alike-character",
+    SuspiciousLocation = "suspicious-location",
+    SuspiciousHost = "suspicious-host",
+    UnusedSetting = "unused-setting",
+    LongQuarantine = "long-quarantine",
+    InitWithHeldLocks = "init-with-held-locks",
+
+    // Passed checks.
+    InProcess = "in-process",
+    LocalDirectory = "local-directory",
+    IndependentMaster = "independent-master",
+    Version = "version",
+    Members = "members",
+    DataSize = "data-size",
+    NeverEvicts = "never-evicts",
+    Durable = "durable",
+    Permitted = "permitted",
+    Encrypted = "encrypted",
+    ClockAgrees = "clock-agrees",
+    FastReplies = "fast-replies",
+
+    // A finding of the user's own code.
+    Other = "other",
+}
+
+impl Code {
+    /// The code that follows from the kind alone.
+    pub(super) fn of(kind: &FindingKind) -> Self {
+        match kind {
+            FindingKind::InProcess => Self::InProcess,
+            FindingKind::IndependentMaster => Self::IndependentMaster,
+            FindingKind::Version { .. } => Self::Version,
+            FindingKind::NeverEvicts => Self::NeverEvicts,
+            FindingKind::Durable => Self::Durable,
+            FindingKind::Permitted => Self::Permitted,
+            FindingKind::Encrypted => Self::Encrypted,
+            FindingKind::ClockAgrees { .. } => Self::ClockAgrees,
+            FindingKind::Prompt { .. } => Self::FastReplies,
+            FindingKind::ClosesIdle { .. } => Self::ClosesIdle,
+            FindingKind::SameHost { .. } | FindingKind::SameHostLocal { .. } => Self::SameHost,
+            FindingKind::VersionsDiffer { .. } => Self::VersionsDiffer,
+            FindingKind::PoliciesDiffer { .. } => Self::PoliciesDiffer,
+            FindingKind::NotExamined => Self::NotExamined,
+            FindingKind::Unreadable { .. } => Self::UnreadableSetting,
+            FindingKind::Unreachable { .. } => Self::Unreachable,
+            FindingKind::Unusable { .. } => Self::Unusable,
+            FindingKind::HasReplicas { .. } => Self::HasReplicas,
+            FindingKind::ClusterMember => Self::ClusterMember,
+            FindingKind::Evicts { .. }
+            | FindingKind::MayEvict { .. }
+            | FindingKind::EvictionAllowed { .. } => Self::Eviction,
+            FindingKind::RefusesWrites { .. } => Self::RefusesWrites,
+            FindingKind::LacksReplicas { .. } => Self::MissingReplicas,
+            FindingKind::MemoryNearlyFull { .. } => Self::MemoryNearlyFull,
+            FindingKind::ForgetsOnRestart { .. } => Self::RestartLosesLocks,
+            FindingKind::DiskFails { .. } => Self::DiskFails,
+            FindingKind::Loading => Self::Loading,
+            FindingKind::ClientsNearlyFull { .. } => Self::ConnectionsNearlyFull,
+            FindingKind::NotPermitted { .. } => Self::NotPermitted,
+            FindingKind::PlainText => Self::PlainText,
+            FindingKind::NoPassword => Self::NoLogin,
+            FindingKind::UnusedPassword => Self::UnusedPassword,
+            FindingKind::ClockOff { .. } => Self::ClockOffset,
+            FindingKind::Slow { .. } => Self::SlowReplies,
+            FindingKind::SameServer { .. } => Self::SameServer,
+            FindingKind::NoQuorum { .. } => Self::NoQuorum,
+            FindingKind::SingleNode => Self::SingleServer,
+            FindingKind::EvenNodes { .. } => Self::EvenCount,
+            FindingKind::Unidentified { .. } => Self::NoServerId,
+            FindingKind::Other { .. } => Self::Other,
+        }
+    }
+}
