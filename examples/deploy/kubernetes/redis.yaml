@@ -72,7 +72,7 @@ data:
     no-appendfsync-on-rewrite no
     aof-load-truncated no
     save ""
-    # With more threads, current versions reply before the write despite `appendfsync always`.
+    # With more threads, some versions reply before the write despite `appendfsync always`.
     io-threads 1
     # A full node refuses new locks, but never drops one.
     maxmemory 256mb

@@ -443,8 +443,8 @@ impl LocksBuilder {
     /// needs the permissions `~* +@all`, even if that user is `off`. The server must also not have
     /// been without clients for [`max_ttl`](LocksBuilder::max_ttl) or longer. Otherwise the restart
     /// causes a quarantine. A restart always causes one on Redis 6.0, with
-    /// `aof-load-corrupt-tail-max-size`, and with `io-threads` above 1 on versions after Redis 8.0
-    /// or Valkey 9.0. Delete the server's data after any repair or restore.
+    /// `aof-load-corrupt-tail-max-size`, and with `io-threads` above 1, except on Redis 7.0 to 8.0
+    /// and on Valkey up to 9.0. Delete the server's data after any repair or restore.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self

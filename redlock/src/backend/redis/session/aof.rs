@@ -56,8 +56,10 @@ pub(crate) fn may_reply_early(server: &Server, io_threads: Option<&str>) -> bool
     }
 
     // Only exempt a version after the tests in `restart_guard::io_threads` have measured it.
+    // Before 7.0, the threads let a reply overtake the write if it follows a large one.
+    let first_safe = (7, 0);
     let first_unsafe = if server.is_valkey { (9, 1) } else { (8, 1) };
-    is_at_least(&server.version, first_unsafe)
+    !is_at_least(&server.version, first_safe) || is_at_least(&server.version, first_unsafe)
 }
 
 /// A server's persistence settings.

@@ -45,7 +45,7 @@ async fn restart_is_trusted_only_with_all_evidence() {
 #[tokio::test]
 async fn io_threads_are_trusted_only_on_measured_versions() {
     for (product, safe, not_safe) in [
-        ("redis_version", ["6.2.6", "7.4.7", "8.0.2"], ["8.1.240", "8.8.0", "8.10.0", "9.0.0"]),
+        ("redis_version", ["7.0.0", "7.4.7", "8.0.2"], ["6.2.20", "8.1.240", "8.10.0", "9.0.0"]),
         ("valkey_version", ["7.2.4", "8.1.1", "9.0.3"], ["9.1.0", "9.2.0", "10.0.0", "255.255.255"]),
     ] {
         let is_trusted = async |version, threads| {

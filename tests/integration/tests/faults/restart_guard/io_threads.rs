@@ -21,6 +21,12 @@ use super::{incarnation, judged, locks_on};
 
 const SHIPPED: &str = include_str!("../../../../../examples/deploy/redlock.conf");
 const INCR: &[u8] = b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
+/// Asks for more than the 64 KB that a server writes to one connection at a time.
+const LARGE_QUERY: &[u8] = b"LRANGE large 0 -1\r\n";
+const LARGE_ITEMS: usize = 100;
+const LARGE_ITEM_BYTES: usize = 1_000;
+/// The number of increments for each large reply.
+const LARGE_INTERVAL: usize = 20;
 const CONNECTIONS: usize = 16;
 const MAX_PENDING: usize = 200;
 const REPLIES: usize = 2_000;
@@ -29,6 +35,14 @@ const REPLIES: usize = 2_000;
 const LONG_RUN: usize = 20;
 
 on_every_redis!(shipped_settings_write_before_the_reply, threads_are_safe_or_cost_a_quarantine);
+
+/// The replies that share the connections with those of the counter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Traffic {
+    Small,
+    /// The rest of a large reply is sent by other code, which takes later replies along.
+    Large,
+}
 
 fn with_threads(kind: RedisKind) -> RedisOptions {
     durable(kind).arg("--io-threads", "2")
@@ -74,23 +88,33 @@ impl Connection {
 
     /// Returns the counter's values in the replies that have arrived.
     fn receive(&mut self) -> Vec<usize> {
-        let mut bytes = [0; 4_096];
-        let length = match self.stream.read(&mut bytes) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Vec::new(),
-            result => result.unwrap(),
-        };
-        assert_ne!(length, 0, "the server has closed the connection");
-        self.unparsed += str::from_utf8(&bytes[..length]).unwrap();
+        let mut bytes = [0; 16_384];
+        loop {
+            let length = match self.stream.read(&mut bytes) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                result => result.unwrap(),
+            };
+            assert_ne!(length, 0, "the server has closed the connection");
+            self.unparsed += str::from_utf8(&bytes[..length]).unwrap();
+        }
 
         let end = self.unparsed.rfind('\n').map_or(0, |at| at + 1);
         let complete: String = self.unparsed.drain(..end).collect();
-        complete.lines().map(|line| line.strip_prefix(':').expect(line).parse().unwrap()).collect()
+        let is_of_counter = |line: &&str| !line.starts_with(['*', '$', 'x']);
+        complete
+            .lines()
+            .filter(is_of_counter)
+            .map(|line| line.strip_prefix(':').expect(line).parse().unwrap())
+            .collect()
     }
 }
 
 /// Increments a counter over many connections, and counts the replies that arrive before the AOF
 /// has their command. All commands have the same length, so the file's size shows which it has.
-fn count_early_replies(server: &RedisServer) -> usize {
+fn count_early_replies(server: &RedisServer, traffic: Traffic) -> usize {
+    let item = "x".repeat(LARGE_ITEM_BYTES);
+    server.command(&["DEL", "large"]).unwrap();
+    server.command(&[&["RPUSH", "large"][..], &[item.as_str(); LARGE_ITEMS]].concat()).unwrap();
     server.command(&["SET", "n", "0"]).unwrap();
     eventually("the AOF is written", || info_field(server, "aof_buffer_length") == "0");
     let path = aof_path(server);
@@ -110,6 +134,9 @@ fn count_early_replies(server: &RedisServer) -> usize {
             for connection in &mut connections[..CONNECTIONS / 4] {
                 connection.stream.write_all(INCR).unwrap();
                 sent += 1;
+                if traffic == Traffic::Large && sent % LARGE_INTERVAL == 0 {
+                    connection.stream.write_all(LARGE_QUERY).unwrap();
+                }
             }
         }
 
@@ -127,18 +154,25 @@ fn count_early_replies(server: &RedisServer) -> usize {
 }
 
 fn assert_threads_wait_for_the_aof(kind: RedisKind) {
-    let server = start_with_slow_aof(with_threads(kind).arg("--io-threads-do-reads", "yes"));
+    assert_no_early_reply(kind, with_threads(kind).arg("--io-threads-do-reads", "yes"), Traffic::Small);
+
+    // Threads that also read would postpone each command until the large reply has left.
+    assert_no_early_reply(kind, with_threads(kind), Traffic::Large);
+}
+
+fn assert_no_early_reply(kind: RedisKind, options: RedisOptions, traffic: Traffic) {
+    let server = start_with_slow_aof(options);
 
     // The installed server is in the first tier, which has no time for a long run.
     if kind != RedisKind::Installed {
         for _ in 0..LONG_RUN {
-            assert_eq!(count_early_replies(&server), 0);
+            assert_eq!(count_early_replies(&server, traffic), 0);
         }
     }
 
     // Servers only use their I/O threads under load, so measure until they have.
     eventually("the I/O threads have sent replies", || {
-        assert_eq!(count_early_replies(&server), 0);
+        assert_eq!(count_early_replies(&server, traffic), 0);
         info_field(&server, "io_threaded_writes_processed") != "0"
     });
 }
@@ -167,7 +201,8 @@ fn shipped_settings_write_before_the_reply(kind: RedisKind) {
     let options = kind.options().arg("--io-threads", "2").arg("--include", file.path().to_str().unwrap());
     let server = start_with_slow_aof(options);
 
-    assert_eq!(count_early_replies(&server), 0);
+    assert_eq!(count_early_replies(&server, Traffic::Small), 0);
+    assert_eq!(count_early_replies(&server, Traffic::Large), 0);
 }
 
 fn threads_are_safe_or_cost_a_quarantine(kind: RedisKind) {
@@ -210,7 +245,14 @@ mod early_replies_are_detected {
     #[ignore = "second tier: needs Redis 8.8"]
     fn on_redis_8_8() {
         let server = start_with_slow_aof(with_threads(RedisKind::Redis8_8));
-        eventually("a reply comes early", || count_early_replies(&server) > 0);
+        eventually("a reply comes early", || count_early_replies(&server, Traffic::Small) > 0);
+    }
+
+    #[test]
+    #[ignore = "second tier: needs Redis 6.2"]
+    fn on_redis_6_2() {
+        let server = start_with_slow_aof(with_threads(RedisKind::Redis6_2));
+        eventually("a reply comes early", || count_early_replies(&server, Traffic::Large) > 0);
     }
 }
 
