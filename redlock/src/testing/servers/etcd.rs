@@ -123,7 +123,12 @@ impl EtcdEnsemble {
     pub fn leader(&self) -> Result<usize, ServerError> {
         let mut leader = None;
         eventually("there is a leader", "etcd", || {
-            leader = self.iter().position(|member| member.home.is_responsive() && member.leads());
+            // Current versions report their status only after a login, which fails without a
+            // leader.
+            let Ok(token) = self.log_in() else { return Ok(false) };
+
+            leader =
+                self.iter().position(|member| member.home.is_responsive() && member.leads(token.as_deref()));
             Ok(leader.is_some())
         })?;
         Ok(leader.unwrap_or_default())

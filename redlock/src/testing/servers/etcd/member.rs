@@ -105,8 +105,8 @@ impl EtcdMember {
     }
 
     /// Whether it considers itself the leader.
-    pub(super) fn leads(&self) -> bool {
-        let status = self.post("maintenance/status", "{}", None).unwrap_or_default();
+    pub(super) fn leads(&self, token: Option<&str>) -> bool {
+        let status = self.post("maintenance/status", "{}", token).unwrap_or_default();
         let leaders = texts(&status, "leader");
         let Some(leader) = leaders.first() else { return false };
 

@@ -14,14 +14,18 @@ impl EtcdEnsemble {
     /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no reply in
     /// time, [`ServerError::NotRunning`] if no member is running.
     pub fn ask(&self, path: &str, request: &str) -> Result<String, ServerError> {
+        self.send(path, request, self.log_in()?.as_deref())
+    }
+
+    /// Returns a token with administrator permissions, or `None` if the ensemble needs none.
+    pub(super) fn log_in(&self) -> Result<Option<String>, ServerError> {
         if !self.options.auth {
-            return self.send(path, request, None);
+            return Ok(None);
         }
 
         let log_in = format!(r#"{{"name":"root","password":"{}"}}"#, self.password());
         let reply = self.send("auth/authenticate", &log_in, None)?;
-        let token = texts(&reply, "token").into_iter().next();
-        self.send(path, request, token.as_deref())
+        Ok(texts(&reply, "token").into_iter().next())
     }
 
     fn send(&self, path: &str, request: &str, token: Option<&str>) -> Result<String, ServerError> {

@@ -77,3 +77,13 @@ fn with_tls_both_sides_must_trust_each_other() {
     let half = refused(half);
     assert!(matches!(half, EtcdConfigError::TlsIncomplete { .. }), "{half}");
 }
+
+#[test]
+fn fixture_finds_the_leader_despite_authentication() {
+    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).auth().start(3).unwrap();
+    let first = ensemble.leader().unwrap();
+
+    ensemble.member(first).kill();
+
+    assert_ne!(ensemble.leader().unwrap(), first);
+}
