@@ -62,7 +62,7 @@ fn links_of_a_user_are_not_followed_as_root() {
         ("home/state/locks/periods", "private"),
         ("home/state/locks/periods/lock", "private/new"),
         ("home/state/locks/periods/*.period", "private/secret"),
-        ("home/state/locks/clock-*", "private"),
+        ("home/state/locks/clock-*[0-9]", "private"),
         ("home/state/locks/clock-*/alive", "private/secret"),
         ("home/state/locks/clock-*/new", "private"),
         ("home/state/locks/clock-*/locks", "private"),

@@ -7,11 +7,14 @@
 //! Time namespaces with the same offsets have the same clock, so a folder records its offsets, and
 //! they share it. Clients up to 0.2.9 only know the folder with their own namespace's name. So an
 //! unused folder is renamed for the namespace that opens it, and they still find it there.
+//! [`guests`] keeps them out once several namespaces use the folder together.
 //!
 //! On macOS the folder has the same name after every boot, and contains a *stamp* file with the
 //! boot id. A folder stamped by another boot is replaced, unless a process is using it. Clients up
 //! to 0.2.0 do not write a stamp, so an unstamped folder may belong to the current boot, and is
 //! kept.
+
+mod guests;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -25,14 +28,17 @@ use super::folder::Folder;
 use super::machine::{FOLDER, Machine, implied_offsets};
 use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
+use guests::CANARY;
+pub(super) use guests::shared_name;
 
 /// The names of the folders in a directory of locks.
 pub(super) struct Folders {
     /// The folder for this process's clock. It may not exist yet.
     pub(super) own: PathBuf,
-    /// The name that `own` should get, if it is named after another namespace and no process uses
-    /// it.
+    /// The name that `own` should get, if it is named after another namespace.
     new_name: Option<PathBuf>,
+    /// Whether another process uses `own`.
+    is_in_use: bool,
     /// Folders of other clocks that no process uses.
     abandoned: Vec<PathBuf>,
     pub(super) stamp: Stamp,
@@ -82,6 +88,10 @@ impl Folders {
         // of overlayfs, or for another user's folder in a sticky directory.
         if is_recorded && *name != self.own && renameat(root, &self.own, root, name).is_ok() {
             own.path = root.path.join(name);
+        }
+
+        if !self.is_in_use {
+            guests::place_canary(root, &own.path, machine);
         }
 
         if self.stamp != Stamp::Current
@@ -145,7 +155,7 @@ fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result
     let mut used = Vec::new();
     let mut unused = Vec::new();
     for name in root.names()?.into_iter().map(PathBuf::from) {
-        let is_clock_folder = name.to_str().is_some_and(|name| name.starts_with(FOLDER));
+        let is_clock_folder = name.to_str().is_some_and(|name| name.starts_with(FOLDER) && name != CANARY);
         if !is_clock_folder {
             continue;
         }
@@ -167,13 +177,15 @@ fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result
     unused.retain(|path| Some(path) != found.as_ref());
 
     let own = found.unwrap_or_else(|| name.clone());
-    let new_name = (used.is_empty() && own != name).then_some(name);
+    let is_in_use = !used.is_empty();
+    let new_name =
+        if is_in_use { guests::name_for_guest(root, &own, machine) } else { (own != name).then_some(name) };
 
     let stamp = match machine.stamp() {
         None => Stamp::Current,
-        Some(boot) => classify(read_stamp(root, &own)?.as_deref(), boot, !used.is_empty()),
+        Some(boot) => classify(read_stamp(root, &own)?.as_deref(), boot, is_in_use),
     };
-    Ok(Folders { own, new_name, abandoned: unused, stamp })
+    Ok(Folders { own, new_name, is_in_use, abandoned: unused, stamp })
 }
 
 /// Finds an unused folder of our clock, which may have locks that were left to expire.
@@ -325,8 +337,47 @@ mod tests {
         for namespace in [7, 8, HOST] {
             let user = in_namespace(&root, namespace, 0);
             assert!(has_record(&user) && user.is_in_place(), "{namespace}");
-            assert_eq!(in_namespace(&root, 9, 0).folder.path, user.folder.path);
+
+            let guest = in_namespace(&root, 9, 0);
+            assert!(has_record(&guest) && user.is_in_place(), "{namespace}");
+            assert_eq!(guest.folder_path(), user.folder_path());
         }
+    }
+
+    #[test]
+    #[cfg(feature = "testing")]
+    fn released_client_with_a_reused_id_is_refused_beside_a_guest() {
+        let root = TempDir::new().unwrap();
+        let first = in_namespace(&root, 7, 0);
+        let guest = in_namespace(&root, 8, 0);
+        drop(first);
+
+        // A machine without offsets decides by the folder's name, as 0.2.9 does.
+        let file_system = FileSystem::of(&guest.root, root.path()).unwrap();
+        assert!(find(&guest.root, &Machine::new("A".to_owned(), 7), file_system).is_err());
+        assert!(find(&guest.root, &Machine::with_offset(7, 0), file_system).is_ok());
+    }
+
+    #[test]
+    fn guest_keeps_the_name_that_a_released_client_may_be_using() {
+        let root = TempDir::new().unwrap();
+        let first = in_namespace(&root, 7, 0);
+
+        // Every released client does this when it starts.
+        first.root.remove(CANARY).unwrap();
+        let _second = in_namespace(&root, 7, 0);
+
+        assert_eq!(in_namespace(&root, 8, 0).folder.path, first.folder.path);
+    }
+
+    #[test]
+    fn sticky_directory_gets_no_canary() {
+        use std::os::unix::fs::PermissionsExt as _;
+
+        let root = TempDir::new().unwrap();
+        fs::set_permissions(&root, fs::Permissions::from_mode(0o1777)).unwrap();
+
+        assert!(!in_namespace(&root, 7, 0).root.has(CANARY).unwrap());
     }
 
     #[test]

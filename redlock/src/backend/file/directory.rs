@@ -4,6 +4,7 @@
 //! lock                   held while the directory is set up, and while `mark` is changed
 //! mark                   an upper bound on all fencing counters; survives a power failure
 //! periods/               one file for each period record; survives a power failure
+//! clock-canary/          outside the initial time namespace: empty, and removed by older clients
 //! clock-BOOT-NAMESPACE/  the locks that use this clock; folders of other clocks are removed
 //!     alive              locked by every process that uses these locks
 //!     boot               on macOS, where BOOT is always `any`: the id of the boot
@@ -19,8 +20,8 @@
 //! its own folder, so records damaged by a power failure are never read.
 
 use std::fs::File;
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustix::fs::{FlockOperation, OFlags, flock, fstat, stat};
 use rustix::io::Errno;
@@ -74,6 +75,10 @@ pub(super) struct OpenDirectory {
     pub(super) root: Folder,
     /// The folder of this clock.
     pub(super) folder: Folder,
+    /// The path that a user from another time namespace may give to that folder.
+    shared_path: Option<PathBuf>,
+    /// Whether the folder has been found at `shared_path`.
+    is_renamed: AtomicBool,
     pub(super) locks: Folder,
     pub(super) new: Folder,
     /// Device and inode of the directory.
@@ -150,6 +155,8 @@ impl OpenDirectory {
 
         let directory = Self {
             root,
+            shared_path: clock_folder::shared_name(&folder.path),
+            is_renamed: AtomicBool::new(false),
             folder,
             locks,
             new,
@@ -170,20 +177,34 @@ impl OpenDirectory {
     /// Whether the directory is still at its path, where other processes find it. It may have been
     /// removed, replaced or moved.
     pub(super) fn is_in_place(&self) -> bool {
-        let at_path = stat(self.folder.path.join("alive"));
-        let ours = fstat(&self.alive);
-        let is_gone = match at_path {
-            Ok(found) => ours.is_ok_and(|ours| !is_same_file(&found, &ours)),
-            Err(Errno::NOENT | Errno::NOTDIR) => true,
-            // Other errors do not prove that the directory is gone.
-            Err(_) => false,
-        };
-        if is_gone {
-            return false;
+        if self.is_missing_at(self.folder_path()) {
+            // Other processes find the folder under its shared name too.
+            if self.shared_path.as_ref().is_none_or(|shared| self.is_missing_at(shared)) {
+                return false;
+            }
+            self.is_renamed.store(true, Ordering::Relaxed);
         }
 
         // A removed folder has no links.
         fstat(&self.locks).is_ok_and(|locks| locks.st_nlink > 0)
+    }
+
+    /// Whether this path certainly does not lead to the folder of this clock.
+    fn is_missing_at(&self, path: &Path) -> bool {
+        match stat(path.join("alive")) {
+            Ok(found) => fstat(&self.alive).is_ok_and(|ours| !is_same_file(&found, &ours)),
+            Err(Errno::NOENT | Errno::NOTDIR) => true,
+            // Other errors do not prove that the directory is gone.
+            Err(_) => false,
+        }
+    }
+
+    /// The path at which the folder of this clock was last found.
+    pub(super) fn folder_path(&self) -> &Path {
+        match &self.shared_path {
+            Some(shared) if self.is_renamed.load(Ordering::Relaxed) => shared,
+            _ => &self.folder.path,
+        }
     }
 
     pub(super) fn mark(&self) -> u64 {

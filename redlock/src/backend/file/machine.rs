@@ -3,7 +3,7 @@
 
 #[cfg(unix)]
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The id of the machine's own time namespace, which is a constant of the kernel.
 const INITIAL_TIME_NAMESPACE: u64 = 0xEFFF_FFFA;
@@ -122,6 +122,12 @@ impl Machine {
 pub(super) fn implied_offsets(folder: &Path) -> Option<&'static str> {
     let (_, namespace) = parse_folder(folder)?;
     (namespace == INITIAL_TIME_NAMESPACE).then_some(NO_OFFSETS)
+}
+
+/// The name or path of a clock folder, with another time namespace in it.
+pub(super) fn with_namespace(folder: &Path, namespace: u64) -> Option<PathBuf> {
+    let (boot_id, _) = parse_folder(folder)?;
+    Some(folder.with_file_name(format!("{FOLDER}{boot_id}-{namespace}")))
 }
 
 /// The boot id and the time namespace in the name of a clock folder.
