@@ -81,3 +81,22 @@ fn doctor_accepts_one_restart_between_two_connections() {
 
     assert_finds_one_store(doctor(&balancer(servers).to_string()));
 }
+
+/// The user's name is read as the host, and the password as the port and the path.
+#[test]
+#[cfg(feature = "zookeeper")]
+fn password_that_is_read_as_a_path_is_not_shown() {
+    let closed_port = RedisServer::start().unwrap().port();
+    let url = format!("zookeeper://localhost:{closed_port}/hunter2@127.0.0.1:2181/app");
+
+    for arguments in [&["run", "-n", "--log", "text", "job", "true"][..], &["status"], &["doctor", "--json"]]
+    {
+        let mut command = redlock(arguments);
+        command.env("REDLOCK_NODES", &url);
+        let ran = finish(command);
+
+        let output = format!("{}{}", ran.stdout, ran.stderr);
+        assert!(output.contains("localhost:***@127.0.0.1:2181/app") && output.contains("%2F"), "{ran}");
+        assert!(!output.contains("hunter2") && !output.contains(&format!(":{closed_port}")), "{ran}");
+    }
+}

@@ -274,6 +274,29 @@ impl NodeConfig {
         }
     }
 
+    /// Whether both have the same address, even in the parts that are not shown.
+    #[cfg(all(feature = "config", feature = "redis"))]
+    pub(crate) fn has_same_address(&self, other: &Self) -> bool {
+        match (self, other) {
+            #[cfg(feature = "zookeeper")]
+            (Self::ZooKeeper(one), Self::ZooKeeper(other)) => {
+                one.unmasked_address() == other.unmasked_address()
+            }
+            _ => self.address() == other.address(),
+        }
+    }
+
+    /// Gives a ZooKeeper node an address that no other of the `earlier` ones has, and adds it to
+    /// them.
+    #[cfg(feature = "zookeeper")]
+    pub(super) fn distinguished_from(mut self, earlier: &mut Vec<ZooKeeperConfig>) -> Self {
+        if let Self::ZooKeeper(config) = &mut self {
+            config.distinguish_from(earlier);
+            earlier.push((**config).clone());
+        }
+        self
+    }
+
     /// Starts the node, which begins to connect. `index` is the node's position in the list, and is
     /// used to name a memory node.
     #[allow(

@@ -25,6 +25,8 @@ pub struct ZooKeeperConfig {
     pub(super) members: Vec<Endpoint>,
     /// The path from the URL, below which all znodes are stored. Empty for the root.
     pub(super) folder: String,
+    /// Replaces the address in all output, if the members and the path may be parts of a password.
+    pub(super) masked_address: Option<String>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) session_timeout: Option<Duration>,
@@ -158,6 +160,7 @@ impl ZooKeeperConfig {
         Ok(Self {
             members,
             folder: String::new(),
+            masked_address: None,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             access: Access { connect_timeout: Duration::from_secs(3), ..Access::default() },
             session_timeout: None,
@@ -170,6 +173,8 @@ impl ZooKeeperConfig {
 
     /// Parses `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for
     /// TLS. The user and password must be percent-encoded. All znodes are stored below the path.
+    /// Write an `@` in the path as `%40`. Otherwise the text before it may be a password with a
+    /// slash, so the node logs a warning and hides that text in its [address](Self::address).
     ///
     /// # Errors
     /// [`ZooKeeperConfigError`]; it never includes the URL's contents.
@@ -257,7 +262,33 @@ impl ZooKeeperConfig {
 
     /// The node's address, without credentials: `host:port,host2:port/path`.
     pub fn address(&self) -> String {
+        self.masked_address.clone().unwrap_or_else(|| self.unmasked_address())
+    }
+
+    /// The members and the path, which tell nodes apart. They may contain a password.
+    pub(crate) fn unmasked_address(&self) -> String {
         format!("{}{}", endpoint::join(&self.members), self.folder)
+    }
+
+    /// Numbers a masked address if it hides the difference from an `earlier` node, because each
+    /// node needs an address of its own.
+    pub(crate) fn distinguish_from(&mut self, earlier: &[Self]) {
+        let is_same = |other: &&Self| other.unmasked_address() == self.unmasked_address();
+        if let Some(duplicate) = earlier.iter().find(is_same) {
+            self.masked_address.clone_from(&duplicate.masked_address);
+            return;
+        }
+
+        let address = self.address();
+        if earlier.iter().any(|other| other.address() == address) {
+            self.masked_address = Some(format!("{address}#{}", earlier.len() + 1));
+        }
+    }
+
+    /// Whether the members and the path may be parts of a password, so that no message may name
+    /// them.
+    pub(super) fn is_masked(&self) -> bool {
+        self.masked_address.is_some()
     }
 
     /// The session timeout that is requested.

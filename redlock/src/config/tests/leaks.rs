@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -146,5 +147,64 @@ proptest! {
         let tail: String = due.chars().skip(cut + 1).collect();
         let _ = printed(&load(&head));
         let _ = printed(&load(&format!("{head}{put}{tail}")));
+    }
+}
+
+/// A password as `openssl rand -base64` or a password manager writes it. Most begin with the
+/// characters that let a URL be misread. Letters come in runs that no message has by chance.
+fn password() -> impl Strategy<Value = String> {
+    let base64 = "([0-9]{0,5}/)?([A-Z]{2}[0-9][a-z]{3}[+/]{0,2}){4}={0,2}";
+    let punctuated = "[0-9]{0,4}([!-/:-@\\[-`{-~]{1,2}[A-Z]{2}[0-9][a-z]{3}){1,4}[!-/:-@\\[-`{-~]?";
+    let misread = "[0-9]{0,4}([/@,:][A-Z]{2}[0-9][a-z]{3}){1,4}";
+    prop_oneof![base64, punctuated, misread]
+}
+
+/// The URL of each store, with `LOGIN` in the place of its user and password.
+const URLS: [&str; 14] = [
+    "redis://LOGIN@h",
+    "redis://LOGIN@h:7/2",
+    "rediss://LOGIN@h:7",
+    "unix://LOGIN@/run/redis.sock",
+    "memcached://LOGIN@h:7",
+    "memcached://LOGIN@h:7,i:7",
+    "etcd://LOGIN@h:7",
+    "etcds://LOGIN@h:7,i:7",
+    "zookeeper://LOGIN@h",
+    "zookeeper://LOGIN@h:7/app",
+    "zookeeper://LOGIN@h:7,i:7/app",
+    "zookeepers://LOGIN@h:7/app",
+    "file://LOGIN@/locks",
+    "LOGIN@h:7",
+];
+
+/// Everything that the builder, the environment and a file can print about a URL.
+fn printed_of_url(url: &str) -> String {
+    let parsed = match NodeConfig::from_url(url) {
+        Ok(node) => format!("{} {node:?}", node.address()),
+        Err(error) => format!("{error} {error:?}"),
+    };
+    let builder = crate::Locks::builder().nodes([url]);
+    let variable = from_variables(|name| (name == "REDLOCK_NODES").then(|| url.into())).transpose().unwrap();
+    let twice = load(&format!("[lock.redlock]\nnodes = [{url:?}, {url:?}]"));
+
+    format!("{parsed}\n{builder:?}\n{}\n{}", printed(&variable), printed(&twice))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn no_url_shows_a_password_that_was_not_encoded(password in password(), user in "(locker)?") {
+        let lowercase = password.to_ascii_lowercase();
+        let parts: Vec<_> =
+            lowercase.split(|c: char| !c.is_ascii_alphanumeric()).filter(|part| part.len() >= 6).collect();
+
+        for url in URLS {
+            let url = url.replace("LOGIN", &format!("{user}:{password}"));
+            let printed = printed_of_url(&url).to_ascii_lowercase();
+            prop_assert!(!parts.iter().any(|part| printed.contains(part)), "{}\n{}", url, printed);
+        }
     }
 }

@@ -109,6 +109,7 @@ codes! {
     LookAlikeCharacter = "look-alike-character",
     SuspiciousLocation = "suspicious-location",
     SuspiciousHost = "suspicious-host",
+    AmbiguousUrl = "ambiguous-url",
     UnusedSetting = "unused-setting",
     LongQuarantine = "long-quarantine",
     InitWithHeldLocks = "init-with-held-locks",

@@ -214,3 +214,25 @@ fn standalone_server_with_a_copied_id_is_a_stray() {
     let text = report(&patient().zookeeper(config_at(&mixed, "copy")));
     assert!(text.contains(&format!("{} is left out", mixed[0])), "{text}");
 }
+
+#[test]
+fn paths_with_an_at_sign_keep_their_meaning() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let address = ensemble.member(0).address();
+    let locks_at = |paths: &[&str]| {
+        let mut builder = redlock_testkit::support::patient().restart_guard(false);
+        for path in paths {
+            let config = ZooKeeperConfig::from_url(&format!("zookeeper://{address}/{path}")).unwrap();
+            builder = builder.zookeeper(config.touch_delay(TOUCH_DELAY).connect_timeout(CONNECT_TIMEOUT));
+        }
+        block_on(builder.build())
+    };
+
+    // Both addresses are masked alike.
+    let masked = locks_at(&["a@prod", "b@prod"]).unwrap();
+    let _guard = block_on(masked.lock("job").try_acquire()).unwrap().unwrap();
+
+    let encoded = locks_at(&["b%40prod"]).unwrap();
+    assert!(block_on(encoded.lock("job").try_acquire()).unwrap().is_none());
+    assert!(matches!(locks_at(&["a@prod", "a@prod"]), Err(redlock::BuildError::DuplicateNode { .. })));
+}
