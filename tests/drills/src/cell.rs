@@ -397,11 +397,12 @@ impl Cell {
 
     pub(crate) fn cautious_leaders(self) -> CautiousLeaders {
         if self.event.is_election() {
-            // The manual advises these settings for etcd.
+            // The manual advises this TTL for the command, whose default margin this is. Its other
+            // advice for a large margin leaves more time for a renewal.
             return CautiousLeaders {
                 count: 24,
-                ttl: Duration::from_secs(20),
-                margin: Duration::from_millis(7_500),
+                ttl: Duration::from_secs(15),
+                margin: Duration::from_millis(4_750),
             };
         }
 

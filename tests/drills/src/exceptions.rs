@@ -114,7 +114,7 @@ mod tests {
         let cautious = cell.cautious_leaders();
 
         let advice = format!(
-            "use a TTL of {} s with the default `stop_margin`, or {} s with a margin of up to {} s",
+            "use a TTL of {} s with the default `stop_margin`, and {} s with the command, whose default margin is then {} s",
             cell.leader_ttl().as_secs(),
             cautious.ttl.as_secs(),
             cautious.margin.as_secs_f64()
