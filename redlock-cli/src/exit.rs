@@ -130,6 +130,16 @@ impl From<AcquireError> for CliError {
 }
 
 impl CliError {
+    /// The error for a TTL and a takeover delay that add up to more than `maxExpiration`.
+    pub(crate) fn delay_above_max(sum: Duration, max: Duration) -> Self {
+        Self::Misconfigured(format!(
+            "the TTL and the takeover delay add up to {sum:?}, which exceeds maxExpiration ({max:?}); \
+             lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
+             (`redlock init --max-ttl {sum:?}`)",
+            sum.saturating_sub(max)
+        ))
+    }
+
     /// The error for a query that these nodes have made fail.
     pub(crate) fn of_nodes(nodes: &[NodeError], message: String) -> Self {
         let message = message + nested_login_hint(nodes);

@@ -43,7 +43,7 @@ pub(crate) use keeper::job::{Job, program_name};
 pub(crate) use keeper::{
     front_link::FrontLink, lease::Lease, lifecycle::EndReason, run, supervisor::Outcome,
 };
-pub(crate) use options::{SignalArgs, lock_settings::LockSettings, margins::Margins};
+pub(crate) use options::{SignalArgs, margins::Margins};
 pub(crate) use signal_rule::Workload;
 pub(crate) use system::descendants::{is_ancestor, kill_orphans};
 #[cfg(feature = "demo")]

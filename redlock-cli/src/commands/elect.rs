@@ -16,7 +16,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::{AcquireError, CampaignError, Election, Health, Leadership, LockName, ReleaseError, Term};
+use redlock::{
+    AcquireError, CampaignError, Election, Health, Instant, Leadership, LockName, Locks, ReleaseError, Term,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::duration;
@@ -26,9 +28,7 @@ use crate::names;
 use crate::permanent_key;
 use crate::shutdown;
 use crate::source::LockSource;
-use crate::supervise::{
-    self, EndReason, FrontLink, Job, Lease, LockSettings, Margins, Outcome, SignalArgs, Workload,
-};
+use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
 pub(crate) use check::{CheckProcessArgs, run_check_process};
@@ -51,8 +51,8 @@ const MAX_REFUSALS: u32 = 4;
 /// with `redlock run`. This process then campaigns again.
 ///
 /// If the command exits by itself, this process exits with its code, and another leader takes over
-/// immediately. A supervisor such as systemd can restart it. With --restart, this process resigns,
-/// waits for a second, and campaigns again.
+/// immediately, unless --takeover-delay applies. A supervisor such as systemd can restart it. With
+/// --restart, this process resigns, gives the others a second to take over, and campaigns again.
 ///
 /// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`.
 /// When it has exited, this process resigns and exits. There is no time limit unless you pass
@@ -87,9 +87,9 @@ pub(crate) struct Args {
     /// [default: from the configuration, or 0]
     ///
     /// Requests that the command has already sent can finish in this time. It also applies if
-    /// --check fails, or if this process is killed. A leader whose command exits, or that is asked
-    /// to stop, is replaced immediately. The TTL and the delay together must not exceed
-    /// maxExpiration.
+    /// --check fails, if redlock or the command is killed, as by the OOM killer, and if the command
+    /// ends while renewals are failing. Otherwise a leader whose command exits, or that is asked to
+    /// stop, is replaced immediately. The TTL and the delay together must not exceed maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     #[command(flatten)]
@@ -177,18 +177,13 @@ impl Args {
         // again.
         let mut builder = self.source.builder()?.start_without_quorum().holder_pid(front.pid);
         if let Some(delay) = self.takeover_delay {
-            builder = self.source.allow_extra_time(builder, delay);
+            builder = self.source.allow_extra_time(builder, delay).takeover_delay(delay);
         }
         let locks = front.unless_interrupted(|| builder.clone().build()).await??;
         warnings::show();
         let margins = self.source.margins(&locks, self.grace)?;
 
-        let mut election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
-        let mut settings = LockSettings::of(&locks).await;
-        if let Some(delay) = self.takeover_delay {
-            election = election.takeover_delay(delay);
-            settings.has_takeover_delay = !delay.is_zero();
-        }
+        let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
 
         // The health file of an earlier process must be read before the reporter replaces it.
         let used_priority = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
@@ -203,7 +198,7 @@ impl Args {
         let is_standby = || election.health() == Health::Standby;
         let result = tokio::select! {
             biased;
-            result = self.campaign(&election, &reporter, margins, settings, front) => result,
+            result = self.campaign(&locks, &election, &reporter, margins, front) => result,
             never = explain::report_outages(&locks, &election) => match never {},
             never = Box::pin(permanent_key::report(&locks, name, is_standby)) => match never {},
         };
@@ -226,10 +221,10 @@ impl Args {
     /// Waits and leads in turns, until this process is to exit.
     async fn campaign(
         &self,
+        locks: &Locks,
         election: &Election,
         reporter: &Reporter,
         margins: Margins,
-        settings: LockSettings,
         front: &mut FrontLink,
     ) -> Result<ExitCode, CliError> {
         loop {
@@ -245,9 +240,17 @@ impl Args {
 
             match front.unless_interrupted(|| campaign_unless_refused(election)).await?? {
                 Ok(leadership) => {
-                    let next = self.lead(election, leadership, reporter, margins, settings, front).await?;
+                    let term = leadership.term();
+                    let next = self.lead(locks, election, leadership, reporter, margins, front).await?;
                     if let ControlFlow::Break(code) = next {
                         return Ok(code);
+                    }
+
+                    // The others get their turn only when the keys are gone.
+                    if term.kept_until().is_some() {
+                        reporter.set(State::Standby);
+                        front.report_standby();
+                        front.unless_interrupted(|| keys_gone(&term)).await?;
                     }
                 }
                 Err(error) if is_temporary(&error) => {}
@@ -262,11 +265,11 @@ impl Args {
     /// again.
     async fn lead(
         &self,
+        locks: &Locks,
         election: &Election,
         mut leadership: Leadership,
         reporter: &Reporter,
         margins: Margins,
-        settings: LockSettings,
         front: &mut FrontLink,
     ) -> Result<ControlFlow<ExitCode>, CliError> {
         if let Some(value) = &self.value {
@@ -287,7 +290,7 @@ impl Args {
         }
 
         let mut job = Job::new(leadership.name(), self.words.clone());
-        job.lock_settings = settings;
+        job.renew_limit = locks.renew_limit();
 
         // The term counts as failed until it has ended well. A process that is killed could not
         // record that afterwards.
@@ -298,23 +301,37 @@ impl Args {
 
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
-        if outcome.must_leave_keys {
+        if outcome.has_survivors {
+            // A new command would run beside the processes of the old one.
             leadership.let_expire();
-            if self.verbose {
-                front.info("the leadership is left to expire");
-            }
-            return Ok(self.next_step(&outcome, &Ok(()), reporter.is_stalled()));
+            self.report_expiry(front);
+            return Ok(ControlFlow::Break(exit::TRY_LATER.into()));
+        }
+        if outcome.was_cut_short {
+            leadership.mark_cut_short();
         }
 
         let resigned = unless_client_fails(election, leadership.resign()).await?;
         match &resigned {
             Err(ReleaseError::Unconfirmed { .. }) => front.warn_if_unconfirmed(&resigned),
+            _ if leadership.kept_until().is_some() => self.report_expiry(front),
             Err(error) if self.verbose => front.info(error.to_string()),
             Ok(()) if self.verbose => front.info("resigned"),
             _ => {}
         }
 
-        Ok(self.next_step(&outcome, &resigned, reporter.is_stalled()))
+        let next = self.next_step(&outcome, &resigned, reporter.is_stalled());
+        let is_exit_requested = outcome.reason == EndReason::FrontDied || outcome.was_stop_requested;
+        if next.is_break() && !is_exit_requested && !locks.has_wait_queue() {
+            delay_exit(&leadership, front).await;
+        }
+        Ok(next)
+    }
+
+    fn report_expiry(&self, front: &mut FrontLink) {
+        if self.verbose {
+            front.info("the leadership is left to expire");
+        }
     }
 
     /// Reports a leader in the health file while it runs. Completes with the reason if the check or
@@ -359,10 +376,6 @@ impl Args {
         resigned: &Result<(), ReleaseError>,
         is_stalled: bool,
     ) -> ControlFlow<ExitCode> {
-        if outcome.has_survivors {
-            // A new command would run beside the processes of the old one.
-            return ControlFlow::Break(exit::TRY_LATER.into());
-        }
         if outcome.reason == EndReason::FrontDied || outcome.was_stop_requested {
             return ControlFlow::Break(outcome.exit_code.into());
         }
@@ -378,6 +391,27 @@ impl Args {
 
         ControlFlow::Break(outcome.exit_code.into())
     }
+}
+
+/// Completes when the keys of a term that has ended no longer keep the other candidates out.
+async fn keys_gone(term: &Term) {
+    if let Some(expiry) = term.kept_until() {
+        sleep(expiry.saturating_since(Instant::now())).await;
+    }
+}
+
+/// Keeps this process alive until the keys of its term are gone. A supervisor's pause before the
+/// restart would otherwise pass while they still exist, and without a wait queue the new process
+/// could then win ahead of a healthy standby.
+async fn delay_exit(term: &Term, front: &mut FrontLink) {
+    let Some(expiry) = term.kept_until() else { return };
+    let time = expiry.saturating_since(Instant::now());
+    front.info(format!(
+        "exiting in {time:.1?}, when the leadership has expired, so that a standby can take over"
+    ));
+
+    // A signal only ends the wait. The exit code still reports how the command has ended.
+    let _ = front.unless_interrupted(|| keys_gone(term)).await;
 }
 
 /// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short
@@ -428,12 +462,7 @@ fn is_temporary(error: &CampaignError) -> bool {
 
 fn to_cli_error(error: CampaignError) -> CliError {
     match error {
-        CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max }) => CliError::Misconfigured(format!(
-            "the TTL and the takeover delay add up to {ttl:?}, which exceeds maxExpiration ({max:?}); \
-             lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
-             (`redlock init --max-ttl {ttl:?}`)",
-            ttl.saturating_sub(max)
-        )),
+        CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max }) => CliError::delay_above_max(ttl, max),
         CampaignError::Acquire(error) => error.into(),
         error => CliError::Misconfigured(error.to_string()),
     }

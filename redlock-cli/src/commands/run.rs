@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use redlock::{
-    AcquireError, BuildError, Instant, LockGuard, LockName, Locks, LocksBuilder, Permit, ReleaseError,
+    AcquireError, BuildError, Held, Instant, LockGuard, LockName, Locks, LocksBuilder, Permit, ReleaseError,
 };
 
 use crate::duration;
@@ -22,9 +22,7 @@ use crate::parse::Lenient;
 use crate::shutdown;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::start;
-use crate::supervise::{
-    self, EndReason, FrontLink, Job, Lease, LockSettings, Margins, Outcome, SignalArgs, Workload,
-};
+use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 
 /// Run a command while holding a lock
@@ -35,8 +33,7 @@ use crate::telemetry::{TelemetryArgs, warnings};
 ///
 /// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen
 /// before another client can get the lock. Processes that the command has started are stopped too.
-/// If the configuration has a takeoverDelay, the lock is then left to expire, and so it is if
-/// redlock is killed.
+/// With --takeover-delay, the lock is then left to expire.
 ///
 /// If the command exits and leaves processes running, they have --grace to exit too. After that
 /// they are stopped, and the lock is released. If any process needs SIGKILL, an exit code of 0
@@ -126,6 +123,15 @@ pub(crate) struct Args {
     /// [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
+    /// How much longer than the TTL others must wait if this holder dies or is cut off
+    /// [default: from the configuration, or 0]
+    ///
+    /// Requests that the command has already sent can finish in this time. It also applies if
+    /// redlock or the command is killed, as by the OOM killer, and if the command ends while
+    /// renewals are failing. Otherwise a command that exits, or is asked to stop, releases the lock
+    /// immediately. The TTL and the delay together must not exceed maxExpiration.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    takeover_delay: Option<Duration>,
     /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means
     /// no limit
     ///
@@ -222,6 +228,9 @@ impl Args {
             },
             Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
             Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
+            Ok(Err(AcquireError::TtlAboveMax { ttl, max })) if self.takeover_delay.is_some() => {
+                Err(CliError::delay_above_max(ttl, max))
+            }
             Ok(Err(error)) => Err(error.into()),
             Err(interrupted) => Err(interrupted),
         };
@@ -270,7 +279,10 @@ impl Args {
             // The wait for the lock includes the wait for nodes.
             builder = builder.start_without_quorum();
         }
-        if let Some(time) = self.at_least {
+        if let Some(delay) = self.takeover_delay {
+            builder = builder.takeover_delay(delay);
+        }
+        if let Some(time) = self.at_least.max(self.takeover_delay) {
             builder = self.source.allow_extra_time(builder, time);
         }
         Ok(builder)
@@ -384,16 +396,22 @@ impl Args {
         self.retry.give_back_if_failed(&guard, &outcome, front, self.verbose).await;
         let outcome = outcome?;
 
-        if outcome.must_leave_keys {
+        if outcome.has_survivors {
             return Ok((self.let_expire(guard, &outcome, front).into(), Ok(())));
         }
+        if outcome.was_cut_short {
+            guard.mark_cut_short();
+        }
 
+        let held = guard.held();
         let released = guard.release().await;
         if is_uncounted_loss(&outcome, &released) {
             counters::count_expiry();
         }
-        if self.verbose && released.is_ok() {
-            front.info(self.describe_release());
+        if self.verbose
+            && let Some(text) = self.describe_end(&held, &released)
+        {
+            front.info(text);
         }
 
         let code = match (outcome.reason, &released) {
@@ -408,8 +426,8 @@ impl Args {
         Ok((code.into(), released))
     }
 
-    /// Leaves the keys on the nodes, because the command may still take effect. Returns the exit
-    /// code.
+    /// Leaves the keys on the nodes, because processes of the command are still running. Returns
+    /// the exit code.
     fn let_expire(&self, guard: LockGuard, outcome: &Outcome, front: &mut FrontLink) -> u8 {
         // The library counts only a lock that it has lost.
         if outcome.was_cut_off && guard.is_valid() {
@@ -441,7 +459,7 @@ impl Args {
         }
 
         let mut job = Job::new(guard.name(), self.command_line());
-        job.lock_settings = LockSettings::of(locks).await;
+        job.renew_limit = locks.renew_limit();
         job.leaves_services = self.close;
         // Zero is no limit, as for timeout(1).
         job.max_time = self.max_time.filter(|limit| !limit.is_zero());
@@ -462,11 +480,19 @@ impl Args {
         text
     }
 
-    fn describe_release(&self) -> String {
-        let Some(time) = self.at_least else { return "released".to_owned() };
+    /// Says what has become of the keys, unless their release has failed.
+    fn describe_end(&self, held: &Held, released: &Result<(), ReleaseError>) -> Option<String> {
+        let held_for = Instant::now().saturating_since(held.acquired_at());
+        let min_hold = self.at_least.filter(|&time| held_for < time);
+        if min_hold.is_none() && held.kept_until().is_some() {
+            return Some("the lock is left to expire".to_owned());
+        }
+
+        released.as_ref().ok()?;
+        let Some(time) = self.at_least else { return Some("released".to_owned()) };
 
         let whom = if self.shared { "writers" } else { "others" };
-        format!("released; {whom} are kept out until {time:?} after the start")
+        Some(format!("released; {whom} are kept out until {time:?} after the start"))
     }
 }
 
@@ -477,7 +503,7 @@ fn is_uncounted_loss(outcome: &Outcome, released: &Result<(), ReleaseError>) -> 
     }
 
     match released {
-        // The nodes are back, or the lock has only reached its renewLimit.
+        // The nodes are back, the lock is left to expire, or it has only reached its renewLimit.
         Ok(()) => outcome.was_cut_off,
         Err(error) => matches!(error, ReleaseError::Unconfirmed { .. }),
     }

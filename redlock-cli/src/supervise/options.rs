@@ -1,7 +1,6 @@
 //! The options that `redlock run` and `redlock elect` share.
 
 pub(super) mod grouping;
-pub(super) mod lock_settings;
 pub(super) mod margins;
 
 use std::time::Duration;

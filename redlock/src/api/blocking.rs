@@ -319,6 +319,11 @@ impl LockGuard {
     pub fn let_expire(self) {
         self.inner.let_expire();
     }
+
+    /// As [`LockGuard::mark_cut_short`](crate::LockGuard::mark_cut_short); does not block.
+    pub fn mark_cut_short(&self) {
+        self.inner.mark_cut_short();
+    }
 }
 
 impl Deref for LockGuard {

@@ -329,6 +329,13 @@ impl LocksBuilder {
         self.settings.renew_limit = Some(limit);
         self
     }
+
+    /// As [`Lock::takeover_delay`](crate::Lock::takeover_delay), for all locks and elections. None
+    /// by default.
+    pub fn takeover_delay(mut self, delay: Duration) -> Self {
+        self.settings.takeover_delay = delay;
+        self
+    }
 }
 
 /// # Waiting

@@ -70,11 +70,8 @@ pub(crate) async fn run_until<R, W: Future>(
 }
 
 /// Runs `work` under a lock, and cancels it if the lock is lost before it finishes.
-pub(crate) async fn run_under<W: Future>(
-    mut guard: LockGuard,
-    work: Pin<Box<W>>,
-) -> Result<W::Output, RunError> {
-    let output = run_until(cut_short_at_loss(&mut guard), work).await.map_err(RunError::Lost)?;
+pub(crate) async fn run_under<W: Future>(guard: LockGuard, work: Pin<Box<W>>) -> Result<W::Output, RunError> {
+    let output = run_until(cut_short_at_loss(&guard), work).await.map_err(RunError::Lost)?;
 
     // Work that finishes after the loss must not count as a success.
     if let LockState::Lost(reason) = guard.state() {
@@ -89,7 +86,7 @@ pub(crate) async fn run_under<W: Future>(
 
 /// Waits for a loss, and records that it cuts the work short. Doing so before the work is dropped
 /// also covers a destructor that panics.
-async fn cut_short_at_loss(guard: &mut LockGuard) -> Cancellation<LostReason> {
+async fn cut_short_at_loss(guard: &LockGuard) -> Cancellation<LostReason> {
     // Nothing releases the lock while its guard is borrowed.
     let Some(reason) = guard.lost().await else { return pending().await };
 

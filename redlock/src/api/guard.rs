@@ -159,6 +159,17 @@ impl Held {
         self.first_of(|hold| hold.at_risk(margin)).await;
     }
 
+    /// If the lock is lost or its guard is gone, but its keys still keep others out, returns the
+    /// time by which they should have expired. Returns `None` while the lock is held, and once its
+    /// keys have been released or have expired.
+    ///
+    /// The time is an estimate that includes the [takeover delay](crate::Lock::takeover_delay) and
+    /// the store's rounding. The keys may expire earlier, and a restart or an election in etcd
+    /// prolongs them. Use it to pause before you acquire again, never to decide whether to act.
+    pub fn kept_until(&self) -> Option<Instant> {
+        self.holds.iter().filter_map(Hold::kept_until).max()
+    }
+
     /// Whether the lock is still being renewed. Renewal stops at the renewal limit, or after a
     /// stall.
     pub(crate) fn is_renewed(&self) -> bool {
@@ -282,6 +293,10 @@ impl fmt::Debug for Held {
 ///
 /// A loss does not release the lock, because the work may still be running. Drop a lost guard once
 /// its work has stopped. Otherwise others wait until its keys expire.
+///
+/// With a [takeover delay](crate::Lock::takeover_delay), the lock is left to expire instead of
+/// being released if its latest renewal has failed, or after
+/// [`mark_cut_short`](LockGuard::mark_cut_short).
 ///
 /// A [work token](crate::Working) defers all three kinds of release until its work has ended.
 ///
@@ -504,6 +519,7 @@ impl LockGuard {
                 return lease.release(&self.held.holds[0]).await;
             }
 
+            self.share_outage();
             let releases =
                 self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
             let results = shareable(join_all(releases)).await;
@@ -531,21 +547,36 @@ impl LockGuard {
     ///
     /// memcached and etcd count whole seconds, so the lock stays up to 3 s longer there. That also
     /// applies to [`hold_at_least`](crate::Lock::hold_at_least).
-    pub fn let_expire(mut self) {
+    pub fn let_expire(self) {
         self.mark_unfinished();
     }
 
     /// Records that the work may still take effect, so that the keys are left to expire.
-    pub(crate) fn mark_unfinished(&mut self) {
+    pub(crate) fn mark_unfinished(&self) {
         self.record_ending(Event::LetExpire);
     }
 
-    /// Records that the library cancels the work because of a loss, a lack of validity or a stall.
-    pub(crate) fn mark_cut_short(&mut self) {
+    /// Records that the work was interrupted, so its requests may still be in flight. Call it if
+    /// you cancel the work yourself because of a fault. [`run`](crate::Lock::run) does so when the
+    /// lock is lost.
+    ///
+    /// The lock stays held until the guard is dropped or released. If it has a
+    /// [takeover delay](crate::Lock::takeover_delay), it is then left to expire, as by
+    /// [`let_expire`](LockGuard::let_expire). Without a delay, this call has no effect. It does not
+    /// block.
+    pub fn mark_cut_short(&self) {
         self.record_ending(Event::CutShort);
     }
 
-    fn record_ending(&mut self, event: Event) {
+    /// Applies an outage in one group of nodes to the other group too. Each lease knows only its
+    /// own renewals, and the next holder may need only one of the groups.
+    fn share_outage(&self) {
+        if self.leases.len() > 1 && self.renewal_error().is_some() {
+            self.mark_cut_short();
+        }
+    }
+
+    fn record_ending(&self, event: Event) {
         for ownership in &self.leases {
             // A lease that was handed over belongs to its next holder, and after a fork it belongs
             // to the parent.
@@ -585,6 +616,7 @@ impl Drop for LockGuard {
         if is_cutting_short() {
             self.mark_cut_short();
         }
+        self.share_outage();
 
         // A lease that is not handed over is released in the background when it is dropped.
         for (mut lease, hold) in self.leases.drain(..).zip(&self.held.holds) {

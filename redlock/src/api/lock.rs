@@ -225,8 +225,8 @@ impl Lock {
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a
-    /// release, because the holder died, hung or was cut off. The default is `takeoverDelay` of the
-    /// configuration, or none.
+    /// release, because the holder died, hung or was cut off. The default is
+    /// [`LocksBuilder::takeover_delay`](crate::LocksBuilder::takeover_delay), or none.
     ///
     /// The delay gives the holder's in-flight work time to finish. If the protected resource can
     /// check [fencing tokens](Held::fencing_token), use those instead: they are safer.
@@ -235,13 +235,20 @@ impl Lock {
     /// exceed [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). The validity still counts
     /// from the TTL alone.
     ///
-    /// The delay also applies if [`run`](Lock::run) cancels its work because the lock is lost. The
-    /// keys are then left to expire, so others wait for at least the remaining validity and the
-    /// delay. The same applies to any guard or `run` with a delay inside the cancelled work.
+    /// The delay also applies to work that is cut short. The keys are then left to expire, so
+    /// others wait for at least the remaining validity and the delay. Work counts as cut short if:
     ///
-    /// Work that returns releases the lock immediately, even if it returns because an inner `run`
-    /// has lost its own lock. So does a guard or future that you drop, even after a loss. If such
-    /// work may still take effect, use a guard and call [`let_expire`](LockGuard::let_expire).
+    /// * [`run`](Lock::run) cancels it because the lock is lost. That includes any guard or `run`
+    ///   with a delay that is dropped along with it.
+    /// * It ends, for whatever reason, while the lock's latest renewal has failed. A failed
+    ///   minority of the nodes does not count, and neither does a failure before a successful
+    ///   renewal.
+    /// * You call [`mark_cut_short`](LockGuard::mark_cut_short).
+    ///
+    /// Otherwise, work that returns releases the lock immediately, and so does a guard or future
+    /// that you drop. A lock does not notice why a lock around it or inside it has ended. So nested
+    /// work skips the delay if that other lock was revoked, or was lost before this one's renewal
+    /// was due.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }

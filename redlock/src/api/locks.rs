@@ -128,6 +128,18 @@ impl Locks {
         self.client.settings.max_ttl.get()
     }
 
+    /// The default limit on renewals ([`LocksBuilder::renew_at_most`]), if there is one.
+    pub fn renew_limit(&self) -> Option<Duration> {
+        self.client.settings.renew_limit
+    }
+
+    /// Whether this client's waiters are served in order by the nodes'
+    /// [wait queue](LocksBuilder::wait_queue). Otherwise the first one to find the lock free gets
+    /// it.
+    pub fn has_wait_queue(&self) -> bool {
+        self.client.has_wait_queue
+    }
+
     /// The nodes, in the order in which they were given.
     pub fn nodes(&self) -> &[Arc<dyn Node>] {
         self.client.driver.nodes()
@@ -321,7 +333,7 @@ impl Locks {
         client.drain(timeout).await;
 
         let report = ShutdownReport {
-            open_guards: client.renewal.open_guards(),
+            open_guards: client.open_leases.open_guards(),
             unsettled: client.driver.unsettled(),
             unprotected_work: client.renewal.leases_with_work() + client.renewal.ended_overruns()
                 - earlier_overruns,
@@ -383,7 +395,8 @@ impl fmt::Debug for Locks {
 #[non_exhaustive]
 pub struct ShutdownReport {
     /// Locks whose guard or [work token](crate::Working) was not dropped. They expire on the nodes.
-    /// A lock that is already lost counts only while it has a work token.
+    /// A lock that is already lost counts while it has a work token, or while its guard exists and
+    /// its keys may not have expired yet. The shutdown does not wait for such a guard.
     pub open_guards: usize,
     /// Releases that are still unconfirmed, either by a quorum or by a node that is up. They
     /// continue in the background, and the locks expire after their TTL at the latest.

@@ -38,6 +38,7 @@
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
 //! | **ending** | | | |
 //! | A loss never releases a delivered lease. Its holder does, unless its work was cut short with a takeover delay or may still take effect | `ending::may_release` | `takeover_delay`, `revoke_keeps_out` | `only_finished_work_releases_its_keys`, `scenarios::leader_killed`, `scenarios::revoked_while_working` |
+//! | With a takeover delay, work that ends while its latest renewal has failed counts as cut short | `ending::may_release` | | `work_that_ends_in_an_outage_counts_as_cut_short` |
 //! | The keys stay for the minimum hold time | `ending::may_release` | `at_least` | `scenarios::job_runs_twice` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
@@ -162,7 +163,7 @@
 //! | `options/margins.rs` | SIGTERM, SIGKILL and the front's deadline lie within the validity | `margins::` |
 //! | `keeper/lifecycle.rs`, `keeper/stop.rs` | Pure. The kill is ordered before the validity ends. A valid lock is kept while a process runs, except after `--close` | `lifecycle::` |
 //! | `keeper.rs`, `keeper/lease.rs`, `keeper/supervisor.rs` | The events of the lock come first, and each action is carried out | `run::loss` |
-//! | `keeper/lifecycle.rs`, `options/lock_settings.rs` | The keys are left to expire beside a process that cannot be killed, and for the takeover delay of a command that was cut short | `run::endings` |
+//! | `keeper/lifecycle.rs` | A command that was cut short is reported to the library, which applies the takeover delay. The keys are left to expire beside a process that cannot be killed | `run::endings` |
 //! | `keeper/tree.rs`, `system` | The kill reaches every process | `run::outliving`, `run::hidden` |
 //! | `front/watchdog.rs` | Pure. If the keeper hangs, the front orders the kill before the validity ends | `front::watchdog::`, `lifecycle::` |
 //! | `front.rs`, `exec.rs` | The command is killed if the keeper dies or hangs | `run::signals` |

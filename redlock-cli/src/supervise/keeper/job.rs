@@ -14,7 +14,6 @@ use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
 
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
-use crate::supervise::options::lock_settings::LockSettings;
 use crate::supervise::system::this_program;
 
 /// The variable with the slot of a semaphore's permit.
@@ -49,7 +48,8 @@ pub(crate) struct Job {
     pub(crate) leaves_services: bool,
     /// The time after which the command is stopped.
     pub(crate) max_time: Option<Duration>,
-    pub(crate) lock_settings: LockSettings,
+    /// The value of `renewLimit`. It is only used in a message.
+    pub(crate) renew_limit: Option<Duration>,
 }
 
 impl Job {
@@ -60,14 +60,7 @@ impl Job {
         let name = semaphore.as_ref().unwrap_or(lock);
 
         let lock_name = OsStr::from_bytes(name.as_bytes()).to_owned();
-        Self {
-            command_line,
-            lock_name,
-            slot,
-            leaves_services: false,
-            max_time: None,
-            lock_settings: LockSettings::default(),
-        }
+        Self { command_line, lock_name, slot, leaves_services: false, max_time: None, renew_limit: None }
     }
 
     /// Starts the process that becomes the command, in this group or else in the keeper's. With a

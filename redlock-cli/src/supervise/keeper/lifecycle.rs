@@ -4,8 +4,8 @@
 //! 1. The kill is ordered before the validity ends: see [`Lifecycle::step`].
 //! 2. A valid lock is kept while a process runs, even one that cannot be killed: see
 //!    [`Lifecycle::may_release`].
-//! 3. The keys stay on the nodes if the command may still take effect: see
-//!    [`Lifecycle::must_leave_keys`].
+//! 3. The library decides whether the keys are released. It only needs to know why the command has
+//!    ended: see [`Lifecycle::was_cut_short`].
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,6 @@ use rustix::process::Signal;
 use super::job::Job;
 use super::stop::{self, Alive, Cause, Limit, Scope, Stage, Stop};
 use crate::exit;
-use crate::supervise::options::lock_settings::LockSettings;
 use crate::supervise::options::margins::Margins;
 
 /// How often to check on processes that are about to end.
@@ -124,10 +123,10 @@ enum MaxTime {
 /// One run of the command. Other modules only read the fields.
 pub(super) struct Lifecycle {
     margins: Margins,
-    lock_settings: LockSettings,
+    renew_limit: Option<Duration>,
     started: Instant,
     max_time: MaxTime,
-    /// Whether the command was stopped because it had stalled.
+    /// Whether the command was stopped because it had stalled, or somebody else has killed it.
     has_failed: bool,
     pub(super) lock: LockPhase,
     pub(super) stop: Stop,
@@ -148,7 +147,7 @@ impl Lifecycle {
     pub(super) fn new(job: &Job, margins: Margins, stop_timeout: Option<Duration>, now: Instant) -> Self {
         Self {
             margins,
-            lock_settings: job.lock_settings,
+            renew_limit: job.renew_limit,
             started: now,
             has_failed: false,
             max_time: job.max_time.map_or(MaxTime::Off, |time| MaxTime::Due(now.saturating_add(time), time)),
@@ -208,6 +207,9 @@ impl Lifecycle {
                 vec![Action::FindService { signal, is_first }]
             }
             Event::Exited(code) => {
+                // The OOM killer may also hit a process behind a shell, which passes the code on.
+                let was_stop_under_way = self.stop.stage() != Stage::Running;
+                self.has_failed |= code == killed_code() && !was_stop_under_way;
                 self.exit_code = Some(code);
                 Vec::new()
             }
@@ -227,7 +229,7 @@ impl Lifecycle {
     fn explain_stop_margin(&self, now: Instant) -> String {
         let action = "stopping the command before the lock expires";
 
-        match self.lock_settings.renew_limit {
+        match self.renew_limit {
             Some(limit) if now.saturating_since(self.started) >= limit => format!(
                 "the lock has reached its renewLimit of {limit:?}; {action}. If the command needs more \
                  time, raise or remove renewLimit"
@@ -331,12 +333,10 @@ impl Lifecycle {
         self.is_given_up || (!has_processes && reporter.is_none())
     }
 
-    /// Whether the keys must be left to expire once the run is over. This follows the library's
-    /// rule for work that it cancels: the requests of a command that was cut short get the takeover
-    /// delay. A stop that the user has requested, by a signal or `--max-time`, does not count.
-    pub(super) fn must_leave_keys(&self) -> bool {
-        let was_cut_short = self.reason != EndReason::Normal || self.has_failed;
-        self.is_given_up || (was_cut_short && self.lock_settings.has_takeover_delay)
+    /// Whether the command was interrupted against its will, so that its requests may still be in
+    /// flight. A stop that the user has requested, by a signal or `--max-time`, does not count.
+    pub(super) fn was_cut_short(&self) -> bool {
+        self.reason != EndReason::Normal || self.has_failed
     }
 
     /// Whether running processes need the lock. With `--close`, only the command itself does.
@@ -380,14 +380,18 @@ impl Lifecycle {
             return exit::TIMED_OUT;
         }
 
-        let killed = exit::signal_code(Signal::KILL.as_raw());
         match self.exit_code {
             // A killed process has not finished its work, so this is no success.
-            Some(0) if self.stop.stage() == Stage::Killed => killed,
+            Some(0) if self.stop.stage() == Stage::Killed => killed_code(),
             Some(code) => code,
-            None => killed,
+            None => killed_code(),
         }
     }
+}
+
+/// The exit code of a process that has died of SIGKILL.
+fn killed_code() -> u8 {
+    exit::signal_code(Signal::KILL.as_raw())
 }
 
 fn warn(text: impl Into<String>) -> Action {

@@ -26,8 +26,8 @@ pub(crate) struct Outcome {
     pub(crate) was_stop_requested: bool,
     /// Whether processes run on, because they could not be killed.
     pub(crate) has_survivors: bool,
-    /// Whether the lock must be left to expire instead of being released.
-    pub(crate) must_leave_keys: bool,
+    /// Whether it was interrupted against its will. A takeover delay then applies.
+    pub(crate) was_cut_short: bool,
     /// Whether a renewal had failed when the command was stopped for its lock.
     pub(crate) was_cut_off: bool,
 }
@@ -140,7 +140,7 @@ impl Supervisor<'_> {
             reason,
             was_stop_requested: self.history.was_stop_requested,
             has_survivors: self.lifecycle.is_given_up,
-            must_leave_keys: self.lifecycle.must_leave_keys(),
+            was_cut_short: self.lifecycle.was_cut_short(),
             was_cut_off: self.was_cut_off,
         }
     }

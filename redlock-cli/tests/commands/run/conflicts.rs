@@ -56,16 +56,18 @@ fn minimum_hold_above_the_period_is_named() {
 
 #[test]
 fn advice_for_a_long_takeover_delay_works() {
-    let fleet = fleet(1);
-    finish(on(&fleet, &["elect", "--takeover-delay", "60s", "a", "true"]))
-        .exits(78)
-        .reports("--takeover-delay by 40s")
-        .reports("`redlock init --max-ttl 70s`");
+    for subcommand in ["elect", "run"] {
+        let fleet = fleet(1);
+        finish(on(&fleet, &[subcommand, "--takeover-delay", "60s", "a", "true"]))
+            .exits(78)
+            .reports("--takeover-delay by 40s")
+            .reports("`redlock init --max-ttl 70s`");
 
-    assert_silent(on(&fleet, &["elect", "--takeover-delay", "20s", "a", "true"]));
+        assert_silent(on(&fleet, &[subcommand, "--takeover-delay", "20s", "a", "true"]));
 
-    finish(on(&fleet, &["init", "--yes", "--max-ttl", "70s"])).exits(0);
-    assert_silent(on(&fleet, &["elect", "--max-ttl", "70s", "--takeover-delay", "60s", "a", "true"]));
+        finish(on(&fleet, &["init", "--yes", "--max-ttl", "70s"])).exits(0);
+        assert_silent(on(&fleet, &[subcommand, "--max-ttl", "70s", "--takeover-delay", "60s", "a", "true"]));
+    }
 }
 
 #[test]
@@ -73,6 +75,7 @@ fn local_locks_need_no_max_ttl() {
     let name = format!("test-conflicts-{}", std::process::id());
 
     finish(redlock(["elect", "--local", "--ttl", "10", "--takeover-delay", "60", &name, "true"])).exits(0);
+    finish(redlock(["run", "--local", "--ttl", "10", "--takeover-delay", "60", &name, "true"])).exits(0);
     finish(redlock(["run", "--local", "--ttl", "10", "--at-least", "20", "-w", "20", &name, "true"]))
         .exits(0);
 }

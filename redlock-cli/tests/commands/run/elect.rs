@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -43,6 +44,50 @@ fn restart_campaigns_again_until_stopped() {
     elect.signal(Signal::INT);
     elect.finish().exits(130);
     assert!(sandbox.is_free("a"));
+}
+
+/// Starts a candidate without a wait queue, whose command is killed in each term.
+fn killed_leader(fleet: &RedisFleet, options: &[&str]) -> Process {
+    let settings = "waitQueue = false\nexpiration = '4s'\ntakeoverDelay = '2s'";
+    let mut command = configured(&fleet.urls(), settings, &["elect", "-v"]);
+    command.args(options).args(["a", "sh", "-c", "echo leading; kill -KILL $$"]);
+
+    let mut leader = Process::start(command);
+    assert_eq!(leader.line(), "leading");
+    leader
+}
+
+fn has_key(fleet: &RedisFleet) -> bool {
+    fleet.server(0).command(&["GET", "redlock:a"]).unwrap().text().is_some()
+}
+
+#[test]
+fn failed_leader_does_not_campaign_while_its_keys_expire() {
+    let fleet = fleet(1);
+    let mut leader = killed_leader(&fleet, &["--restart"]);
+    leader.wait_for_stderr("the leadership is left to expire");
+
+    eventually("the key has expired", || !has_key(&fleet));
+    assert_eq!(leader.stderr().matches("waits to lead").count(), 1);
+    assert_eq!(leader.line(), "leading", "the only candidate leads again");
+}
+
+#[test]
+fn failed_leader_without_a_wait_queue_exits_only_when_its_keys_are_gone() {
+    let fleet = fleet(1);
+    killed_leader(&fleet, &[]).finish().exits(137).reports("so that a standby can take over");
+    assert!(!has_key(&fleet));
+}
+
+#[test]
+fn signal_ends_the_wait_of_a_failed_leader() {
+    let fleet = fleet(1);
+    let leader = killed_leader(&fleet, &["--takeover-delay", "25s"]);
+    leader.wait_for_stderr("so that a standby can take over");
+
+    leader.signal(Signal::TERM);
+    leader.finish().exits(137);
+    assert!(has_key(&fleet));
 }
 
 #[test]

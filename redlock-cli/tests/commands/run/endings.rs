@@ -98,6 +98,10 @@ impl Table {
         self.holders.iter().for_each(|holder| until_gone(&[holder.job]));
     }
 
+    fn await_exits(&self) {
+        self.holders.iter().for_each(|holder| until_gone(&[holder.process.pid()]));
+    }
+
     fn await_report(&self, text: &str) {
         self.holders.iter().for_each(|holder| holder.process.wait_for_stderr(text));
     }
@@ -155,11 +159,46 @@ fn requested_stop_that_needs_a_kill_releases_at_once() {
 }
 
 #[test]
-fn job_that_somebody_else_kills_releases_at_once() {
+fn job_that_somebody_else_kills_delays_the_next_holder() {
     let table = Table::start(BOTH, "", &[]);
     table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
-    table.await_jobs();
+    table.await_exits();
+    table.assert_keys(Keys::Delayed);
+}
+
+#[test]
+fn job_that_is_killed_behind_a_shell_delays_the_next_holder() {
+    let script = ["sh", "-c", "sh -c 'echo $$; exec cat'; exit $?"];
+    let table = Table::start_with(BOTH, "", &[], &script, |command| command);
+    table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
+    table.await_exits();
+    table.assert_keys(Keys::Delayed);
+}
+
+#[test]
+fn job_that_is_killed_after_a_requested_stop_releases_at_once() {
+    let slow = ["sh", "-c", "trap 'echo stopping >&2' TERM; echo $$; while :; do sleep 0.1; done"];
+    let table = Table::start_with(BOTH, "", &[], &slow, |command| command);
+    table.signal(Signal::TERM);
+    table.await_report("stopping");
+    table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
     table.assert_keys(Keys::Released);
+}
+
+/// That is how an outer `redlock run` ends an inner one.
+#[test]
+fn requested_stop_in_an_outage_delays_the_next_holder() {
+    let table = Table::start(BOTH, "", &["--log", "text"]);
+    table.set_permissions("-@scripting");
+    table.await_report("renewal fails");
+    table.signal(Signal::TERM);
+    table.await_exits();
+
+    // Without a delay, the release was attempted too, but the nodes have refused it.
+    for holder in table.holders {
+        let ran = holder.process.finish();
+        assert_eq!(ran.stderr.contains("release is not confirmed"), !holder.has_delay, "{ran}");
+    }
 }
 
 #[test]
@@ -236,7 +275,7 @@ fn failed_check_delays_the_next_leader() {
 #[test]
 fn option_overrides_the_configured_delay() {
     for (delay, keys) in [("0", Keys::Released), ("20", Keys::Kept)] {
-        let table = Table::start(&["elect"], "", &["--takeover-delay", delay]);
+        let table = Table::start(BOTH, "", &["--takeover-delay", delay]);
         table.signal(Signal::KILL);
         table.await_jobs();
         table.assert_keys(keys);

@@ -101,6 +101,11 @@ impl Leadership {
     pub fn let_expire(self) {
         self.inner.let_expire();
     }
+
+    /// As [`Leadership::mark_cut_short`](crate::Leadership::mark_cut_short); does not block.
+    pub fn mark_cut_short(&self) {
+        self.inner.mark_cut_short();
+    }
 }
 
 impl Deref for Leadership {

@@ -21,6 +21,8 @@ pub(crate) struct Ending {
     /// Whether the work has checked for a request to stop, which suggests that it has a clean-up to
     /// run. Other work expects to simply be dropped.
     has_clean_up: AtomicBool,
+    /// Whether the work was interrupted against its will.
+    is_cut_short: AtomicBool,
     /// The grace period and the time at which it ends, counted from the first request to step down.
     pub(super) grace_ends: OnceLock<(Grace, Instant)>,
 }
@@ -32,6 +34,14 @@ impl Ending {
 
     pub(super) fn has_clean_up(&self) -> bool {
         self.has_clean_up.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_cut_short(&self) {
+        self.is_cut_short.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_cut_short(&self) -> bool {
+        self.is_cut_short.load(Ordering::Relaxed)
     }
 
     /// How the term ended, for logs and metrics. `lost` is `None` if the lock was released.

@@ -79,7 +79,11 @@ impl Election {
     ///
     /// If the work is dropped in one of the last three cases and the election has a
     /// [takeover delay](Election::takeover_delay), the leadership is left to expire instead of
-    /// being resigned.
+    /// being resigned. The same applies if the work returns while renewals are failing.
+    ///
+    /// Before it campaigns again, the candidate pauses so that the others get their turn. The pause
+    /// begins once the leadership is free: after the last [work token](Term::working) is dropped,
+    /// and after the keys have expired if they were not released.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that
     /// blocks its thread, or threads and tasks that the work has spawned. Give each of those a

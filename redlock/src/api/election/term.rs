@@ -198,6 +198,14 @@ impl Term {
         self.held.lost().await
     }
 
+    /// As [`Held::kept_until`]. If you call [`campaign`](crate::Election::campaign) in a loop, wait
+    /// until this time and another second after a failed term. Without a
+    /// [wait queue](crate::LocksBuilder::wait_queue), the failed leader could otherwise win again
+    /// ahead of a healthy standby.
+    pub fn kept_until(&self) -> Option<Instant> {
+        self.held.kept_until()
+    }
+
     /// As [`Held::renewal_error`].
     pub fn renewal_error(&self) -> Option<ExtendError> {
         self.held.renewal_error()

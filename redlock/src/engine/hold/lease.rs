@@ -2,6 +2,7 @@
 //! tasks.
 
 mod acquire;
+mod expiry;
 mod extend;
 mod follow_up_log;
 mod hold;

@@ -12,16 +12,19 @@ use crate::engine::hold::renewal::{Renewal, RenewalTicket};
 use crate::env::{MutexGuard, lock};
 use crate::protocol::safety::lease::Event;
 
-/// The open leases, each with its entry in the renewal schedule if it has one. `None` after a
-/// shutdown.
-type Leases = Option<Slab<(Arc<Lease>, Option<RenewalTicket>)>>;
+#[derive(Debug, Default)]
+struct Leases {
+    /// Each lease with its entry in the renewal schedule, if it has one.
+    entries: Slab<(Arc<Lease>, Option<RenewalTicket>)>,
+    is_shut_down: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct OpenLeases(Mutex<Leases>);
 
 impl OpenLeases {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Some(Slab::new()))))
+        Arc::new(Self(Mutex::default()))
     }
 
     fn leases(&self) -> MutexGuard<'_, Leases> {
@@ -30,17 +33,24 @@ impl OpenLeases {
 
     /// Tracks a lease. Returns `None` after a shutdown.
     pub(crate) fn register(self: &Arc<Self>, lease: &Arc<Lease>) -> Option<OpenLease> {
-        let id = self.leases().as_mut()?.insert((Arc::clone(lease), None));
+        let mut leases = self.leases();
+        if leases.is_shut_down {
+            return None;
+        }
+
+        let id = leases.entries.insert((Arc::clone(lease), None));
         Some(OpenLease { registry: Arc::clone(self), id, lease: Arc::clone(lease) })
     }
 
     /// Refuses new leases, and releases those that have not been delivered to a caller. Holders
     /// keep theirs.
     pub(crate) fn shut_down(&self, schedule: &Renewal) {
-        let leases = self.leases().take();
-        let Some(leases) = leases else { return };
+        let was_shut_down = std::mem::replace(&mut self.leases().is_shut_down, true);
+        if was_shut_down {
+            return;
+        }
 
-        for (_, (lease, renewal)) in leases {
+        for (lease, renewal) in self.entries() {
             lease.step(Event::Shutdown);
 
             if lease.state() != LockState::Released {
@@ -54,6 +64,17 @@ impl OpenLeases {
                 schedule.remove(ticket);
             }
         }
+    }
+
+    /// The number of leases whose guard or work token has not been dropped. A lost guard counts
+    /// until its keys expire.
+    pub(crate) fn open_guards(&self) -> usize {
+        self.entries().iter().filter(|(lease, _)| lease.hold().is_open()).count()
+    }
+
+    /// Copies the entries, because the list must be unlocked before a lease is locked.
+    fn entries(&self) -> Vec<(Arc<Lease>, Option<RenewalTicket>)> {
+        self.leases().entries.iter().map(|(_, entry)| entry.clone()).collect()
     }
 }
 
@@ -69,9 +90,7 @@ pub(crate) struct OpenLease {
 impl OpenLease {
     /// Records the lease's place in the renewal schedule, so that a shutdown can remove it.
     pub(crate) fn set_renewal(&self, ticket: RenewalTicket) {
-        if let Some(leases) = &mut *self.registry.leases()
-            && let Some((_, renewal)) = leases.get_mut(self.id)
-        {
+        if let Some((_, renewal)) = self.registry.leases().entries.get_mut(self.id) {
             *renewal = Some(ticket);
         }
     }
@@ -85,8 +104,6 @@ impl Drop for OpenLease {
             return;
         }
 
-        if let Some(leases) = &mut *self.registry.leases() {
-            leases.try_remove(self.id);
-        }
+        self.registry.leases().entries.try_remove(self.id);
     }
 }

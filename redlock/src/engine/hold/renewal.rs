@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 
 use crate::engine::fleet::Driver;
 use crate::engine::hold::error::ExtendError;
-use crate::engine::hold::lease::{Lease, LockState};
+use crate::engine::hold::lease::Lease;
 use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, nanos};
 use crate::protocol::safety::lease::{Event, Length};
@@ -220,12 +220,6 @@ impl Renewal {
     /// locked.
     fn leases(&self) -> Vec<Arc<Lease>> {
         self.schedule().plan.iter().map(Arc::clone).collect()
-    }
-
-    /// The number of leases that have not been released. A grant that a shutdown has released stays
-    /// in the schedule until its caller notices that.
-    pub(crate) fn open_guards(&self) -> usize {
-        self.leases().iter().filter(|lease| lease.state() != LockState::Released).count()
     }
 
     /// The number of leases that have a work token.

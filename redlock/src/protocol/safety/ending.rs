@@ -17,18 +17,20 @@ pub(crate) enum Ending {
     Lost,
     /// The work has returned or panicked, its caller has dropped it, or it was asked to stop.
     Stopped,
-    /// The library has cancelled the work because of a loss, a lack of validity or a stall. Its
-    /// requests may still be in flight.
+    /// The work was cancelled because of a loss, a lack of validity or a stall, or its holder says
+    /// that it was interrupted. Its requests may still be in flight.
     CutShort,
     /// The holder says that its work may still take effect.
     Unfinished,
 }
 
-/// The settings of a hold that can keep its keys on the nodes.
+/// The settings and circumstances of a hold that can keep its keys on the nodes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Safeguards {
     pub(crate) has_takeover_delay: bool,
     pub(crate) is_within_min_hold: bool,
+    /// Whether the latest renewal has failed to reach a quorum.
+    pub(crate) is_in_outage: bool,
 }
 
 /// Whether the keys are released now, or may be handed to the next holder. Otherwise they stay
@@ -38,6 +40,9 @@ pub(crate) fn may_release(ending: Ending, safeguards: Safeguards) -> bool {
         Ending::Undelivered => true,
         Ending::Lost | Ending::Unfinished => false,
         Ending::CutShort if safeguards.has_takeover_delay => false,
+        // An outage also ends work in ways that look voluntary: the work obeys a request to stop,
+        // one of its own locks is lost, or its task is aborted.
+        Ending::Stopped if safeguards.has_takeover_delay && safeguards.is_in_outage => false,
         Ending::Stopped | Ending::CutShort => !safeguards.is_within_min_hold,
     }
 }
@@ -68,9 +73,25 @@ mod tests {
         for (ending, expected) in table {
             let columns = [(false, false), (true, false), (false, true), (true, true)];
             let releases = columns.map(|(has_takeover_delay, is_within_min_hold)| {
-                may_release(ending, Safeguards { has_takeover_delay, is_within_min_hold })
+                may_release(
+                    ending,
+                    Safeguards { has_takeover_delay, is_within_min_hold, is_in_outage: false },
+                )
             });
             assert_eq!(releases, expected, "{ending:?}");
+        }
+    }
+
+    #[test]
+    fn work_that_ends_in_an_outage_counts_as_cut_short() {
+        for has_takeover_delay in [false, true] {
+            for is_within_min_hold in [false, true] {
+                let healthy = Safeguards { has_takeover_delay, is_within_min_hold, is_in_outage: false };
+                let outage = Safeguards { is_in_outage: true, ..healthy };
+
+                assert_eq!(may_release(Ending::Stopped, outage), may_release(Ending::CutShort, healthy));
+                assert!(may_release(Ending::Undelivered, outage));
+            }
         }
     }
 

@@ -14,6 +14,7 @@
 //! token. The acquisition reserves all these tokens up front, as a range called the *span*.
 
 mod event;
+mod expiry;
 mod handoff;
 mod rounds;
 #[cfg(test)]
@@ -130,6 +131,8 @@ pub(crate) struct LeaseMachine {
     renewal: Renewal,
     /// How the work of the current hold ends, as far as its holder has reported it.
     ending: Ending,
+    /// Whether the latest extension has failed.
+    is_in_outage: bool,
     /// The token of the current hold.
     token: Option<FencingToken>,
     /// The highest fencing token reserved for this lease. A quorum stores it.
@@ -219,6 +222,8 @@ impl LeaseMachine {
             }
             Event::Cancel(round) => self.cancel(round),
 
+            Event::Renewed => self.is_in_outage = false,
+            Event::RenewalFailed => self.is_in_outage = true,
             Event::Tick => self.expire(now),
             Event::Lose(reason) => self.lose(reason, now),
             Event::Deliver => return self.deliver(now),
@@ -333,6 +338,7 @@ impl LeaseMachine {
         let safeguards = Safeguards {
             has_takeover_delay: !self.terms.takeover_delay.is_zero(),
             is_within_min_hold: now < self.kept_until && self.session.protections.at_least(),
+            is_in_outage: self.is_in_outage,
         };
 
         may_release(ending, safeguards)

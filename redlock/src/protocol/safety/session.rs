@@ -343,6 +343,11 @@ impl LockSession {
     pub(crate) fn valid_until(&self) -> Instant {
         self.valid_until
     }
+
+    /// The furthest end of validity that any round has asked for.
+    pub(crate) fn requested_until(&self) -> Instant {
+        self.requested_until
+    }
 }
 
 /// Views for the model checker.

@@ -23,6 +23,8 @@ pub(crate) struct Call {
     pub(crate) cancels_on_wake: bool,
     /// Whether the caller has dropped the future.
     pub(crate) is_dropped: bool,
+    /// Whether its candidate has retired, or was ineligible at some time.
+    pub(crate) has_withdrawn: bool,
     /// The number of locks that the caller has got from this call.
     pub(crate) holds: usize,
 }

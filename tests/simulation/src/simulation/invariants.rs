@@ -27,6 +27,7 @@
 //! | left to expire | After `let_expire`, no release is sent, and nobody gets the lock within its validity |
 //! | work tokens | While a token lives, its lock is not released, its candidate does not win again, and a shutdown counts it |
 //! | failed work, keeps running | A leader whose work has failed pauses. `keep_running` returns only after `retire` or a shutdown |
+//! | standby leads next | After an error, a stall or a revocation, a leader does not lead again before a healthy standby that was waiting |
 //! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
 //! | promised time | A quorum grants within `ready_in` or `retry_after` and 400 ms, unless another fault follows |
 //! | recovery | Once the faults end on a quorum, the service returns by itself: see `recovery.rs` |
@@ -98,6 +99,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("left to expire", holds::left_to_expire()),
         ("work tokens", Box::new(holds::work_tokens)),
         ("failed work", leaders::failed_work()),
+        ("standby leads next", Box::new(leaders::standby_leads_next)),
         ("once per period", Box::new(periods::once_per_period)),
         ("no false skip", periods::no_false_skip()),
         ("quarantine", Box::new(nodes::quarantine)),

@@ -110,6 +110,9 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed % (4 * PERIOD) == 2 && of(seed).name == mixed::PLAN.name && is_plain {
         add_loops(dice, &mut setting);
     }
+    if seed % 19 == 8 && of(seed).name == mixed::PLAN.name && is_plain && !setting.has(Feature::LongTtl) {
+        add_standbys(dice, &mut setting);
+    }
     if seed.is_multiple_of(2) && setting.servers() == 1 && setting.suffers(Trouble::Forget) {
         setting.troubles.push((20, Trouble::ForgetUnguarded));
     }
@@ -131,6 +134,35 @@ fn add_loops(dice: &Dice<'_>, setting: &mut Setting) {
 
     for client in &mut setting.clients {
         client.acquire_interval = Duration::from_millis(dice.one_of(&[20, 100, 200, 200]));
+    }
+}
+
+/// Makes most calls campaigns that wait for long enough to see their leader fail.
+fn add_standbys(dice: &Dice<'_>, setting: &mut Setting) {
+    setting.features.extend([Feature::Standbys, Feature::FailingWork, Feature::Heartbeats]);
+    setting.features.extend(dice.coin().then_some(Feature::WorkTokens));
+    setting.operations.push((200, Operation::Elect));
+    setting.steps = setting.steps.max(48);
+
+    // Only healthy standbys are promised a turn.
+    if dice.below(3) > 0 {
+        setting.network = Network::Slow;
+        setting.troubles.clear();
+        setting
+            .features
+            .retain(|feature| ![Feature::Cancel, Feature::Stall, Feature::LatePolls].contains(feature));
+    }
+
+    let has_queue = dice.coin();
+    setting.features.retain(|feature| *feature != Feature::WaitQueue);
+    setting.features.extend(has_queue.then_some(Feature::WaitQueue));
+    for client in &mut setting.clients {
+        client.name = Some(0);
+        client.tasks = 1;
+        client.rounds = 40;
+        client.think = 50;
+        client.wait = 2_000..5_000;
+        client.wait_queue = has_queue;
     }
 }
 

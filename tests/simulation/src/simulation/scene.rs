@@ -16,7 +16,7 @@ use redlock::backend::memory::MemoryNode;
 use redlock::env::Env;
 use redlock::node::{Incarnation, Mark, Node};
 use redlock::testing::virtual_env::{ClientEnv, VirtualEnv};
-use redlock::{Instant, LockName, OwnerToken};
+use redlock::{Instant, LockName, LockState, LostReason, OwnerToken};
 
 pub(crate) use calls::{Phase, ProcessState, Role, Silence};
 pub(crate) use holds::{Hold, Lease};
@@ -248,8 +248,14 @@ impl Scene {
             Event::Ended { call, .. } => self.on_end(*call),
             Event::Crashed { client } => self.crashed[*client] = true,
             Event::LetGo { hold } if !self.crashed[self.holds[*hold].client] => {
-                self.holds[*hold].let_go = Some(self.now);
+                let hold = &mut self.holds[*hold];
+                hold.let_go = Some(self.now);
+                hold.has_ended_in_outage = hold.held.renewal_error().is_some();
+
+                let is_revoked = hold.held.state() == LockState::Lost(LostReason::Revoked);
+                hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);
             }
+            Event::WorkFailed { hold } => self.holds[*hold].has_failed = true,
             Event::TookToken { hold } => self.holds[*hold].has_token = true,
             Event::CutShort { hold } => self.holds[*hold].is_cut_short = true,
             Event::LeftToExpire { hold } => self.holds[*hold].is_left_to_expire = true,

@@ -48,6 +48,7 @@ const ALL: &[&str] = &[
     "a leader seen",
     "a late heartbeat",
     "a leader fails",
+    "a standby follows a failed leader",
     "left to expire",
     "a step of work",
     "work cut short",
@@ -179,6 +180,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
                 "readers side by side"
             }
             new if is_of_batch(scene, new) => "permits asked for together",
+            new if follows_failed_leader(scene, new) => "a standby follows a failed leader",
             new if has_passed_by_priority(scene, new) => "elected by priority",
             new if is_retry(scene, new) => "a job retried",
             new if is_in_change(scene, new.process) => "acquired during a change",
@@ -320,6 +322,13 @@ fn has_passed_by_priority(scene: &Scene, new: &Hold) -> bool {
                 && call.wants(&new.name)
                 && is_queued(call)
         })
+}
+
+/// Whether the previous leader has failed, and is still a candidate.
+fn follows_failed_leader(scene: &Scene, new: &Hold) -> bool {
+    let Some(old) = scene.holds.iter().rev().skip(1).find(|old| old.name == new.name) else { return false };
+
+    new.term.is_some() && old.call != new.call && old.has_failed && scene.calls[old.call].ended.is_none()
 }
 
 /// Whether the lease had been on offer for so long that its renewals had stopped.

@@ -12,5 +12,6 @@ mod health;
 mod heartbeats;
 mod observers;
 mod running;
+mod standbys;
 mod stop_requests;
 mod working;

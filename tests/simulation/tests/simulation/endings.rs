@@ -33,8 +33,20 @@ enum End {
     /// The client shuts down, and the leader's work ignores that.
     ShutsDown,
     LeftToExpire,
+    /// The caller interrupts its work, says so, and releases. The command does that if its job is
+    /// killed.
+    MarkedCutShort,
     /// Renewals fail, while releases would still reach the nodes.
     Outage,
+    /// The work returns after a renewal has failed, as it does if it obeys a request to stop, or if
+    /// one of its own locks is lost.
+    ReturnsInOutage,
+    /// The caller drops its guard or future after a renewal has failed, as a `JoinSet` does.
+    DroppedInOutage,
+    /// A renewal fails, the next one succeeds, and the work returns.
+    ReturnsAfterOutage,
+    /// One of three nodes refuses renewals, and the work returns.
+    ReturnsBesideFailedNode,
     RenewLimit,
     ClockMoves,
     Revoked,
@@ -46,7 +58,7 @@ impl End {
     fn applies_to(self, kind: Kind) -> bool {
         match self {
             Self::StepsDown | Self::ShutsDown | Self::Stalls => kind.is_leader(),
-            Self::LeftToExpire => !kind.can_cancel(),
+            Self::LeftToExpire | Self::MarkedCutShort => !kind.can_cancel(),
             Self::RenewLimit => !kind.is_leader(),
             _ => true,
         }
@@ -59,7 +71,11 @@ impl End {
 
     /// The rule under test.
     fn leaves_keys(self, kind: Kind, delay: Duration) -> bool {
-        let is_cut_short = self.is_forced() && kind.can_cancel();
+        let is_cancelled = self.is_forced() && kind.can_cancel();
+        // The renewal that reveals a moved clock fails too.
+        let is_in_outage =
+            matches!(self, Self::Outage | Self::ReturnsInOutage | Self::DroppedInOutage | Self::ClockMoves);
+        let is_cut_short = is_cancelled || is_in_outage || self == Self::MarkedCutShort;
 
         // A revocation has replaced the keys with tombstones, which no holder releases.
         matches!(self, Self::LeftToExpire | Self::Revoked) || (is_cut_short && !delay.is_zero())
@@ -82,7 +98,12 @@ test_ends! {
     leader_that_steps_down_releases_at_once: StepsDown,
     shutdown_releases_at_once: ShutsDown,
     lock_that_is_left_to_expire_stays: LeftToExpire,
-    outage_delays_the_rival_of_cancelled_work: Outage,
+    work_that_is_marked_as_cut_short_delays_the_rival: MarkedCutShort,
+    outage_delays_the_rival: Outage,
+    work_that_returns_in_an_outage_delays_the_rival: ReturnsInOutage,
+    holder_that_is_dropped_in_an_outage_delays_the_rival: DroppedInOutage,
+    work_that_returns_after_an_outage_releases_at_once: ReturnsAfterOutage,
+    work_that_returns_beside_a_failed_node_releases_at_once: ReturnsBesideFailedNode,
     renewal_limit_delays_the_rival_of_cancelled_work: RenewLimit,
     moved_clock_keeps_the_keys_until_the_work_has_ended: ClockMoves,
     revocation_keeps_others_out_for_the_validity: Revoked,
@@ -119,6 +140,24 @@ fn locks_of_cancelled_work_share_its_ending() {
         drop(world.within(SECOND, client.locks.lock("later").takeover_delay(DELAY).acquire()));
         world.sim.advance(MS);
         assert_eq!(world.holders("later"), 0);
+    }
+}
+
+#[test]
+fn shutdown_reports_a_lost_guard_until_its_keys_expire() {
+    for kind in Kind::ALL.into_iter().filter(|kind| !kind.can_cancel()) {
+        let world = World::new(3);
+        let client = world.client();
+        let options = Options { delay: DELAY, renew_limit: Duration::MAX, heartbeat_timeout: None };
+        let _holder = Holder::start(&world, &client, kind, options);
+
+        client.meets_for(Op::Extend, &Fault::refuse());
+        world.sim.advance(TTL);
+        let open_guards = || world.within(MS, client.locks.shutdown(TTL)).open_guards;
+        assert_eq!(open_guards(), 1, "{kind:?}");
+
+        world.sim.advance(TTL + DELAY + SECOND);
+        assert_eq!(open_guards(), 0, "{kind:?}");
     }
 }
 
@@ -182,12 +221,36 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
         End::Panics => holder.panic(),
         End::Dropped => holder.drop_it(),
         End::LeftToExpire => holder.let_expire(),
+        End::MarkedCutShort => {
+            holder.mark_cut_short();
+            holder.finish();
+        }
         End::StepsDown => holder.election.set_eligible(false),
         End::ShutsDown => {
             let locks = client.locks.clone();
             drop(client.env.run(async move { locks.shutdown(TTL).await }));
         }
         End::Outage => client.meets_for(Op::Extend, &Fault::refuse()),
+        End::ReturnsInOutage => {
+            fail_one_renewal(world, holder);
+            holder.finish();
+        }
+        End::DroppedInOutage => {
+            fail_one_renewal(world, holder);
+            holder.drop_it();
+        }
+        End::ReturnsAfterOutage => {
+            fail_one_renewal(world, holder);
+            client.meets_for(Op::Extend, &Fault::none());
+            world.sim.advance(SECOND);
+            assert_eq!(holder.held.state(), LockState::Held);
+            holder.finish();
+        }
+        End::ReturnsBesideFailedNode => {
+            client.links[0].set_for(Op::Extend, Fault::refuse());
+            world.sim.advance(TTL / 2);
+            holder.finish();
+        }
         End::ClockMoves => {
             client.env.pause_until(world.sim.now() + STANDSTILL);
             client.env.stop_clock_until(world.sim.now() + STANDSTILL);
@@ -195,6 +258,12 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
         End::Revoked => drop(operator.env.run(operator.locks.revoke(holder.held.name().clone()))),
         End::RenewLimit | End::Stalls => {}
     }
+}
+
+fn fail_one_renewal(world: &World, holder: &Holder<'_>) {
+    holder.client.meets_for(Op::Extend, &Fault::refuse());
+    world.sim.advance(TTL / 3);
+    assert!(matches!(holder.held.state(), LockState::Suspect { .. }));
 }
 
 /// Runs until the work has ended, and returns the last end of the validity that it could rely on.

@@ -153,6 +153,13 @@ fn work_that_is_cut_short_keeps_all_invariants() {
     assert_runs_pass_and_reach(seeds, "work cut short with a takeover delay");
 }
 
+#[test]
+fn standbys_keep_all_invariants() {
+    // In the first seed, a failed leader would win again if its pause began before its keys expire.
+    let seeds = [4891].into_iter().chain(simulation::seeds_with("mixed", &["Standbys", "TakeoverDelay"]));
+    assert_runs_pass_and_reach(seeds, "a standby follows a failed leader");
+}
+
 fn assert_seeds_pass_and_reach(switches: &[&str], situation: &str) {
     assert_runs_pass_and_reach(simulation::seeds_with("mixed", switches), situation);
 }

@@ -14,7 +14,7 @@ use crate::engine::hold::error::{ExtendError, renewal_end};
 use crate::engine::hold::renewal::retry_pause;
 use crate::id::Instant;
 use crate::node::{Description, ExtendRequest, NodeRequest, Raise};
-use crate::protocol::safety::lease::{Extension, LeaseMachine, Length};
+use crate::protocol::safety::lease::{Event, Extension, LeaseMachine, Length};
 use crate::protocol::safety::session::Conclusion;
 use crate::protocol::{Envelope, LostReason, RequestKind};
 use crate::telemetry::{LockEvent, events};
@@ -201,11 +201,11 @@ impl Lease {
     }
 
     /// Clears an earlier failure, and wakes the tasks that watch the validity.
-    fn record_success(&self) {
-        let mut inner = self.inner();
-        inner.failed_renewal = None;
-        let has_warned = std::mem::take(&mut inner.has_warned);
-        drop(inner);
+    fn record_success(self: &Arc<Self>) {
+        let has_warned = self.step_with(Event::Renewed, |inner, _| {
+            inner.failed_renewal = None;
+            std::mem::take(&mut inner.has_warned)
+        });
 
         if has_warned {
             events::lock_healthy(&self.name);
@@ -215,14 +215,14 @@ impl Lease {
 
     /// Marks the lease as suspect. Only the first of consecutive failures is logged and announced,
     /// and only while the lease is held.
-    fn record_failure(&self, nodes: &[NodeReport]) {
+    fn record_failure(self: &Arc<Self>, nodes: &[NodeReport]) {
         let has_ended = self.state().held().is_err();
 
-        let mut inner = self.inner();
-        let was_suspect = inner.failed_renewal.is_some();
-        inner.failed_renewal = Some(nodes.to_vec());
-        let remaining = inner.machine.session().valid_until().saturating_since(self.now());
-        drop(inner);
+        let (was_suspect, valid_until) = self.step_with(Event::RenewalFailed, |inner, _| {
+            let earlier_failure = inner.failed_renewal.replace(nodes.to_vec());
+            (earlier_failure.is_some(), inner.machine.session().valid_until())
+        });
+        let remaining = valid_until.saturating_since(self.now());
 
         if was_suspect || has_ended {
             return;

@@ -91,6 +91,10 @@ impl Hold {
         Some(work)
     }
 
+    pub(super) fn has_guard_ended(&self) -> bool {
+        self.number < self.lease.inner().tokens.ended_guards
+    }
+
     /// Whether the guard ended while a work token still existed.
     pub(crate) fn is_left_to_tokens(&self) -> bool {
         self.lease.inner().tokens.left_at(self.number).is_some()

@@ -25,6 +25,10 @@ pub(crate) enum Event {
     Conclude { round: RoundId, may_acquire: bool },
     /// The caller stopped waiting for this round.
     Cancel(RoundId),
+    /// An extension has succeeded.
+    Renewed,
+    /// The nodes have made an extension fail. A round that was only polled late does not count.
+    RenewalFailed,
     /// Time has passed.
     Tick,
     /// The engine has found that the lease is lost.
@@ -43,8 +47,7 @@ pub(crate) enum Event {
     SetAside,
     /// A waiter takes the offered lease.
     Begin(Terms),
-    /// The library cancels the work because of a loss, a lack of validity or a stall. The hold
-    /// lasts until its guard ends.
+    /// The work is interrupted against its will. The hold lasts until its guard ends.
     CutShort,
     /// The keys must stay until they expire. The hold lasts until its guard ends.
     LetExpire,

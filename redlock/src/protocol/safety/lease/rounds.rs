@@ -78,6 +78,7 @@ impl LeaseMachine {
             kept_until: now,
             renewal: Renewal::Unlimited,
             ending: Ending::Stopped,
+            is_in_outage: false,
             token: None,
             top: None,
             handoffs,
@@ -160,15 +161,6 @@ impl LeaseMachine {
         let with_delay = ttl.get().saturating_add(self.extra_time());
         let remaining_min_hold = self.kept_until.saturating_since(now);
         Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
-    }
-
-    /// The time until which the nodes must keep the keys of a lease that is left to expire.
-    pub(crate) fn keys_needed_until(&self, now: Instant) -> Instant {
-        let after_ttl = now.saturating_add(self.on_nodes(self.terms.ttl, now).get());
-
-        // After a handoff from a holder with a longer TTL, the validity can exceed the current TTL.
-        let after_validity = self.session.valid_until().saturating_add(self.extra_time());
-        after_ttl.max(after_validity)
     }
 
     /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use redlock::env::Env;
 use redlock::testing::was_forced_to_resign;
-use redlock::{Instant, LeadershipState};
+use redlock::{Instant, LeadershipState, LockState, LostReason};
 
 use super::holds::{begun, successor};
 use super::{Rule, Verdict, forbid};
-use crate::simulation::call::Method;
+use crate::simulation::call::{Call, Kind, Method};
 use crate::simulation::event::Event;
-use crate::simulation::scene::{Hold, Scene};
+use crate::simulation::scene::{Hold, Lease, Scene};
 
 /// A validity can fall by this much between two events: a tick, on a fast clock.
 const MAX_EVENT_GAP: Duration = Duration::from_millis(50);
@@ -123,6 +123,64 @@ pub(super) fn failed_work() -> Rule {
             format!("call {} leads again right after its work has failed", new.call)
         })
     })
+}
+
+/// After a leader has failed, it does not lead again before a healthy standby that was waiting.
+/// A failed leader has no priority, so this holds for standbys of every priority.
+pub(super) fn standby_leads_next(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Some((number, new)) = begun(scene, event) else { return Ok(()) };
+    let Some(old) = scene.holds[..number].iter().rfind(|old| old.name == new.name) else { return Ok(()) };
+    if old.call != new.call || !old.has_failed {
+        return Ok(());
+    }
+
+    // A release that a fault has delayed can arrive together with the next campaign.
+    if !scene.is_undisturbed(&scene.calls[old.call]) {
+        return Ok(());
+    }
+
+    // A leader that resigns before it has learnt of its revocation cannot know that tombstones
+    // stay.
+    let is_revoked = !scene.leases[&old.owner].revoked_by.is_empty();
+    if is_revoked && old.held.state() != LockState::Lost(LostReason::Revoked) {
+        return Ok(());
+    }
+
+    match scene.open_calls().find(|&(other, call)| other != old.call && is_healthy_standby(scene, call, old))
+    {
+        Some((standby, _)) => {
+            Err(format!("call {} has failed, and leads again before call {standby}", new.call))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Whether the call has campaigned without a break or a fault since before this term ended.
+fn is_healthy_standby(scene: &Scene, call: &Call, term: &Hold) -> bool {
+    let Some(request) = call.request() else { return false };
+    let client = &scene.setting.clients[call.client];
+
+    let is_rival = request.targets[0].kind == Kind::Election && call.wants(&term.name);
+    let was_waiting = was_waiting(scene, call, term);
+    let has_limits = request.method == Method::Try || client.retries.is_some() || client.max_rounds.is_some();
+
+    is_rival && was_waiting && !has_limits && !call.has_withdrawn && scene.is_undisturbed(call)
+}
+
+/// Whether the call was campaigning when this term ended. A former leader may still have been
+/// pausing, so it must have asked the nodes during the term.
+fn was_waiting(scene: &Scene, call: &Call, term: &Hold) -> bool {
+    let Some(ended) = term.let_go.filter(|&ended| call.began < ended) else { return false };
+    if call.holds == 0 {
+        return true;
+    }
+
+    // With several tasks, the request may have been another call's.
+    let during_term = term.acquired.max(call.began)..ended;
+    let is_campaign = |lease: &Lease| {
+        lease.process == call.process && lease.name == term.name && during_term.contains(&lease.sent)
+    };
+    scene.setting.clients[call.client].tasks == 1 && scene.leases.values().any(is_campaign)
 }
 
 /// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals

@@ -131,6 +131,7 @@ impl Scene {
             step_down_at: None,
             cancels_on_wake: false,
             is_dropped: false,
+            has_withdrawn: false,
             holds: 0,
         });
         self.calls.len() - 1

@@ -68,6 +68,10 @@ pub(crate) struct Hold {
     pub(crate) is_left_to_expire: bool,
     /// Whether the library has dropped its work for a loss, a lack of validity or a stall.
     pub(crate) is_cut_short: bool,
+    /// Whether its latest renewal had failed when its holder let go.
+    pub(crate) has_ended_in_outage: bool,
+    /// Whether its leader's work has returned an error, missed a heartbeat or been revoked.
+    pub(crate) has_failed: bool,
     /// Whether its work has a token, and cannot be cancelled.
     pub(crate) has_token: bool,
     pub(crate) held: Held,
@@ -107,7 +111,7 @@ impl Scene {
 
     /// Whether the keys of a hold must stay for its takeover delay, although its work is gone.
     pub(crate) fn is_delayed(&self, hold: &Hold) -> bool {
-        hold.is_cut_short && !self.request_of(hold).takeover_delay.is_zero()
+        (hold.is_cut_short || hold.has_ended_in_outage) && !self.request_of(hold).takeover_delay.is_zero()
     }
 
     /// Whether a lock may have a second holder through no fault of the library.
@@ -155,6 +159,8 @@ impl Scene {
             let_go: None,
             is_left_to_expire: false,
             is_cut_short: false,
+            has_ended_in_outage: false,
+            has_failed: false,
             has_token: false,
             heartbeat_due: None,
             held,

@@ -146,6 +146,11 @@ impl Caller<'_> {
         self.world.ledger.now().scene.request_step_down(self.call);
     }
 
+    /// Records that the candidate stops campaigning, at least for a while.
+    pub(super) fn record_withdrawal(&self) {
+        self.world.ledger.now().scene.calls[self.call].has_withdrawn = true;
+    }
+
     /// Reports the result. Only the first one counts.
     pub(crate) fn end(&self, result: &CallResult) {
         let mut state = self.world.ledger.now();

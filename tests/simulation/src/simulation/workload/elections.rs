@@ -32,7 +32,8 @@ impl Process {
         let dice = self.world.dice();
         let method = dice.one_of(&[Method::Acquire, Method::Try, Method::Run, Method::Run]);
         let has_tokens = self.world.sometimes(Feature::WorkTokens, 2);
-        let method = if has_tokens { Method::Run } else { method };
+        let keeps_campaigning = has_tokens || self.world.sometimes(Feature::Standbys, 2);
+        let method = if keeps_campaigning { Method::Run } else { method };
         let Request { ttl, wait, takeover_delay, .. } = self.draw_request(method);
         let target = Target::new(self.draw_name(), Kind::Election);
         let has_priority = self.world.setting.has(Feature::Priorities);
@@ -171,10 +172,14 @@ impl Process {
         let retire = async {
             for is_eligible in [world.dice().coin(), true] {
                 self.rest(world.millis(600)).await;
+                if !is_eligible {
+                    caller.record_withdrawal();
+                }
                 election.set_eligible(is_eligible);
                 latest.lock().unwrap().iter().for_each(|work| self.heartbeat(work));
             }
             self.rest(world.millis(600)).await;
+            caller.record_withdrawal();
             election.retire();
             self.rest(Duration::from_secs(20)).await;
         };
@@ -203,6 +208,10 @@ impl Process {
             let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
             let work = self.begin_work(term, &holder, timeout);
             self.cancellable(caller, holder.number(), reserve, async move {
+                if world.sometimes(Feature::Standbys, 2) {
+                    self.stall_repeatedly(&work).await;
+                }
+
                 self.lead(&work).await;
                 match world.below(6) {
                     0 => pending().await,
@@ -215,7 +224,9 @@ impl Process {
             })
         };
         let retire = async {
-            self.rest(world.millis(3_000)).await;
+            let max_millis = if world.setting.has(Feature::Standbys) { 10_000 } else { 3_000 };
+            self.rest(world.millis(max_millis)).await;
+            caller.record_withdrawal();
             election.retire();
             self.rest(Duration::from_secs(20)).await;
         };
@@ -265,6 +276,16 @@ impl Process {
             }
         };
         select(pin!(self.serve(&work.term)), pin!(heartbeats)).await;
+    }
+
+    /// Sends every heartbeat too late, and never returns. So the work is cut short, but its
+    /// candidate may campaign again. Returns at once if no heartbeats are expected.
+    async fn stall_repeatedly(&self, work: &Work) {
+        let Some(timeout) = work.timeout else { return };
+        loop {
+            self.rest(2 * timeout).await;
+            self.heartbeat(work);
+        }
     }
 
     async fn serve(&self, term: &Term) {

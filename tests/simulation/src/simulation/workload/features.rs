@@ -108,6 +108,8 @@ pub(crate) enum Feature {
     /// The first client keeps a lock busy with short wait limits, and all clients vary their
     /// `acquireInterval`.
     Loops,
+    /// Most calls are campaigns with a long wait limit, and their leaders often fail.
+    Standbys,
     /// Holders lose all connections across a renewal, and the nodes report their reconnects.
     Reconnects,
     /// Holders and leaders pass work tokens to work that nobody can cancel.

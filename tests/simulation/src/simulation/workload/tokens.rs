@@ -90,7 +90,10 @@ impl Process {
             self.cancellable(caller, hold, reserve, async move {
                 match self.world.below(4) {
                     0 => Ok(()),
-                    1 => Err("the database is down"),
+                    1 => {
+                        self.world.ledger.tell(&Event::WorkFailed { hold });
+                        Err("the database is down")
+                    }
                     _ => ended.await.or(Ok(())),
                 }
             })
@@ -99,6 +102,7 @@ impl Process {
         let retire = async {
             self.rest(self.world.millis(2_000)).await;
             caller.record_retirement();
+            caller.record_withdrawal();
             election.retire();
             self.rest(Duration::from_secs(20)).await;
             self.world

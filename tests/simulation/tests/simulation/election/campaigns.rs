@@ -228,8 +228,11 @@ fn takeover_delay_applies_unless_the_leader_resigned() {
     let leadership = lose();
     world.sim.advance(SECOND);
     assert!(world.sim.block_on(other.election.try_campaign()).unwrap().is_none());
+
+    // Its work has ended in an outage, so the rest of the delay still applies.
     drop(leadership);
-    assert!(followed_after() < 100 * MS);
+    let waited = SECOND + followed_after();
+    assert!(waited >= delay && waited <= delay + TTL / 10, "{waited:?}");
 }
 
 #[test]

@@ -15,6 +15,7 @@ pub(crate) const TTL: Duration = Duration::from_secs(4);
 pub(crate) const NAME: &str = "chief";
 
 /// A process: its environment, its links to the nodes, and its candidate.
+#[derive(Clone)]
 pub(crate) struct Process {
     pub(crate) env: Arc<ClientEnv>,
     pub(crate) links: Vec<Arc<FaultyNode>>,

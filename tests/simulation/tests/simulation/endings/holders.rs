@@ -94,6 +94,17 @@ impl Guard {
         }
     }
 
+    fn mark_cut_short(&self) {
+        match self {
+            Self::Lock(guard) => guard.mark_cut_short(),
+            Self::Permit(permit) => permit.mark_cut_short(),
+            Self::Leadership(leadership) => leadership.mark_cut_short(),
+            Self::BlockingLock(guard) => guard.mark_cut_short(),
+            Self::BlockingPermit(permit) => permit.mark_cut_short(),
+            Self::BlockingLeadership(leadership) => leadership.mark_cut_short(),
+        }
+    }
+
     fn let_expire(self) {
         match self {
             Self::Lock(guard) => guard.let_expire(),
@@ -181,6 +192,12 @@ impl<'a> Holder<'a> {
         if let Some(Control::Library(task)) = self.control.take() {
             task.abort();
         }
+    }
+
+    pub(super) fn mark_cut_short(&self) {
+        let Some(Control::Caller(_, guard)) = &self.control else { panic!("there is no guard") };
+
+        guard.mark_cut_short();
     }
 
     pub(super) fn let_expire(&mut self) {

@@ -266,6 +266,22 @@ fn name_in_two_groups_is_not_merged_with_one_of_them() {
 }
 
 #[test]
+fn outage_of_one_group_delays_the_next_holder_in_both() {
+    let world = World::new(2);
+    let link = world.equal_links(0).swap_remove(0);
+    let east = world.start(vec![link], |builder| builder.build());
+    let groups = changing_groups(&east.locks, &client_of(&world, 1));
+    let guard = world.within(SECOND, groups.lock("a").takeover_delay(SECOND).acquire()).unwrap();
+
+    east.meets_for(Op::Extend, &Fault::refuse());
+    world.sim.advance(4 * SECOND);
+    world.within(SECOND, guard.finish());
+
+    world.sim.advance(SECOND);
+    assert_eq!(world.holders("a"), 2);
+}
+
+#[test]
 fn minimum_hold_time_counts_from_delivery() {
     let world = World::new(3);
     let (locks, other) = (world.client().locks, world.client().locks);
