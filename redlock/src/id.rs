@@ -1,5 +1,6 @@
 //! Small value types, each validated when it is created.
 
+pub(crate) mod damage;
 mod error_debug;
 mod fencing_token;
 mod mark;

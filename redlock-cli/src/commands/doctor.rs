@@ -26,6 +26,7 @@ use crate::parse::Lenient;
 use crate::readiness;
 use crate::source::LockSource;
 use crate::source::variables::{self, Ignored};
+use crate::telemetry::warnings::{self, Logged};
 use crate::terminal::{self, Colours};
 use attempt::Attempt;
 use codes::IgnorableCode;
@@ -165,7 +166,8 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         // The report has these warnings as findings.
         variables::skip_warning();
-        let builder = self.source.builder()?;
+        let (builder, logged) = warnings::keep_findings_of(|| self.source.builder());
+        let builder = builder?;
         let (mut report, mut readiness) = examine(&builder, self.json).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
 
@@ -180,6 +182,9 @@ impl Args {
         }
         for Ignored { what, advice, severity } in variables::ignored() {
             report.add(codes::finding(codes::UNUSED_SETTING, severity, None, what, Some(advice)));
+        }
+        for note in notes(logged, &report) {
+            report.add(note);
         }
 
         // The statement that locks do not work cannot be ignored, and neither can its causes.
@@ -204,6 +209,20 @@ impl Args {
             Diagnosis::Misconfigured => exit::CONFIGURATION.into(),
         })
     }
+}
+
+/// The library's logged warnings about the configuration, unless the report has their causes. They
+/// are notes, because the settings may be intended, and must not fail a scheduled check.
+fn notes(logged: Vec<Logged>, report: &Report) -> Vec<Finding> {
+    let mut notes = Vec::new();
+    for Logged { code, what, advice } in logged {
+        let code = Finding::CODES.iter().copied().find(|known| *known == code).unwrap_or(codes::OTHER);
+        if code == codes::LOOK_ALIKE_CHARACTER && report.findings().iter().any(|found| found.code() == code) {
+            continue;
+        }
+        notes.push(codes::finding(code, Severity::Note, None, what, Some(&advice)));
+    }
+    notes
 }
 
 /// A warning for a node whose vote does not count, unless the report has the cause. Other obstacles

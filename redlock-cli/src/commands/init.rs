@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use redlock::LocksBuilder;
+use redlock::Quorum;
 use redlock::node::{Durability, MemoryStatus, Node, NodeError, Stage};
 use redlock::preflight::FindingKind;
 
@@ -109,7 +110,8 @@ fn report_larger_quorum(nodes: &[Arc<dyn Node>]) {
         let MemoryStatus::Marked(marker) = node.standing() else { continue };
 
         let quorum = marker.charter.quorum;
-        if quorum > marker.charter.nodes / 2 + 1 {
+        let Ok(majority) = Quorum::majority(marker.charter.nodes as usize) else { continue };
+        if quorum as usize > majority.size() {
             return output::line(format!(
                 "Their clients use a quorum of {quorum}. It is kept only if this command has a \
                  configuration file with quorum = {quorum}."

@@ -25,10 +25,10 @@ const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADD
     TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER WAIT_QUEUE";
 
 /// The names of the library's methods for settings that are called otherwise in a file. `doctor`
-/// only notes them, so that a scheduled check that passes with an earlier release still does.
+/// only notes them, because a warning would fail scheduled checks that pass with earlier releases.
 const METHODS: [(&str, &str); 3] = [
     ("RENEW_AT_MOST", "unset it, and put renewLimit into a configuration file (--config)"),
-    ("RETRY_EVERY", "unset it, and put acquireInterval into a configuration file (--config)"),
+    ("RETRIES", "unset it, and put acquireMaxRetries into a configuration file (--config)"),
     (
         "WAIT_AT_MOST",
         "unset it, and pass -w to `run`, or put acquireTimeout into a configuration file (--config)",

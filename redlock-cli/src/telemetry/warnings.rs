@@ -5,6 +5,7 @@
 //! Locks work in these cases, so the user would not notice them. Other events stay silent, because
 //! cron mails all output.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -80,6 +81,25 @@ pub(crate) fn show_findings_of<T>(step: impl FnOnce() -> T) -> T {
     tracing::subscriber::with_default(tracing_subscriber::registry().with(FindingLayer), step)
 }
 
+/// A finding that the library has logged about the configuration.
+pub(crate) struct Logged {
+    pub(crate) code: String,
+    pub(crate) what: String,
+    pub(crate) advice: String,
+}
+
+thread_local! {
+    /// The findings that [`keep_findings_of`] has collected. `None` outside of that call.
+    static KEPT: RefCell<Option<Vec<Logged>>> = const { RefCell::new(None) };
+}
+
+/// Runs `step`, and returns the findings that [`show_findings_of`] would have shown meanwhile.
+pub(crate) fn keep_findings_of<T>(step: impl FnOnce() -> T) -> (T, Vec<Logged>) {
+    KEPT.set(Some(Vec::new()));
+    let result = step();
+    (result, KEPT.take().unwrap_or_default())
+}
+
 struct FindingLayer;
 
 impl<S: Subscriber> Layer<S> for FindingLayer {
@@ -87,9 +107,15 @@ impl<S: Subscriber> Layer<S> for FindingLayer {
         let mut fields = Fields::default();
         event.record(&mut fields);
 
-        if !fields.finding.is_empty() {
-            log::warn(format_args!("warning: {}; {}", fields.finding, fields.advice));
+        let Fields { code, finding: what, advice, .. } = fields;
+        if what.is_empty() {
+            return;
         }
+
+        KEPT.with_borrow_mut(|kept| match kept {
+            Some(kept) => kept.push(Logged { code, what, advice }),
+            None => log::warn(format_args!("warning: {what}; {advice}")),
+        });
     }
 }
 
@@ -125,6 +151,7 @@ struct Fields {
     name: &'static str,
     message: String,
     node: String,
+    code: String,
     finding: String,
     reason: String,
     advice: String,
@@ -149,6 +176,7 @@ impl Visit for Fields {
         let text = match field.name() {
             "message" => &mut self.message,
             "node" => &mut self.node,
+            "code" => &mut self.code,
             "finding" => &mut self.finding,
             "reason" => &mut self.reason,
             "advice" => &mut self.advice,

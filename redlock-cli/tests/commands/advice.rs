@@ -9,6 +9,8 @@ mod quorum;
 mod recipes;
 mod restarts;
 mod running_servers;
+#[cfg(feature = "zookeeper")]
+mod zookeeper;
 
 use std::error::Error;
 use std::time::{Duration, SystemTime};

@@ -9,6 +9,7 @@ mod demo;
 mod demo_view;
 mod directories;
 mod doctor;
+mod doctor_ignore;
 mod doctor_screen;
 mod doctor_try;
 mod findings;

@@ -1,12 +1,14 @@
 //! Variables, options and TLS files as people provide them.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
+use redlock::config::Config;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Process, Sandbox, client, configured, finish, fleet, listed, redlock};
+use crate::support::{Process, Sandbox, client, config, configured, finish, fleet, listed, redlock};
 
 /// A job with the nodes in the variable, and one with the nodes in the option.
 fn jobs(list: &str) -> [Command; 2] {
@@ -162,12 +164,14 @@ fn wrapped_lists_name_the_same_nodes() {
 }
 
 /// Texts that a template or an environment file has damaged, each with a part of its warning.
-const DAMAGED: [(&str, &str); 5] = [
+const DAMAGED: [(&str, &str); 7] = [
     ("app\r", "carriage return"),
     ("app ", "white space"),
     ("\"app\"", "quotation marks"),
     ("${APP}", "not expanded"),
     ("job-$(APP)", "not expanded"),
+    ("{{ app }}", "not expanded"),
+    ("%APP%", "not expanded"),
 ];
 
 #[test]
@@ -221,5 +225,131 @@ fn port_in_place_of_a_host_gets_a_warning() {
         let ran = finish(redlock(["run", "--ttl", "1ms"]).args(source).args(["a", "true"]));
 
         ran.reports("7002 is used as a host name").reports("repeat the host").reports("out of range");
+    }
+}
+
+#[test]
+fn unset_value_or_file_in_place_of_a_host_gets_a_warning() {
+    for (list, warning) in [
+        ("null", "null is used as a host name, but looks like a value that was not set"),
+        ("redis://undefined:7001", "undefined is used as a host name"),
+        ("127.0.0.1:7001,None", "none is used as a host name"),
+        ("lock.toml", "name such a file with --config"),
+    ] {
+        // The invalid TTL ends the command before it connects to such a host.
+        finish(redlock(["run", "--ttl", "1ms", "--nodes", list, "a", "true"]))
+            .reports(warning)
+            .reports("out of range");
+    }
+}
+
+/// Checks that a job runs with one warning, and that `doctor` and a strict client still pass.
+#[track_caller]
+fn assert_only_warned(file: &Path, warning: &str, code: &str) {
+    let run = |arguments: &[&str]| finish(redlock(arguments).env("REDLOCK_CONFIG", file)).exits(0);
+
+    let job = run(&["run", "a", "true"]);
+    let doctor = run(&["doctor"]).prints(&format!("[{code}]"));
+    for ran in [job, doctor] {
+        let output = format!("{}{}", ran.stdout, ran.stderr);
+        assert_eq!(output.matches(warning).count(), 1, "{ran}");
+        assert!(!output.contains("hunter2"), "{ran}");
+    }
+
+    let builder = Config::from_file(file).unwrap().into_builder().unwrap();
+    builder.strict(true).build_blocking().unwrap();
+}
+
+#[test]
+fn directory_that_needs_a_shell_gets_a_warning_and_keeps_its_meaning() {
+    for folder in ["~", "$HOME"] {
+        let sandbox = Sandbox::new();
+        let file = sandbox
+            .write("lock.toml", &format!("[lock.file]\ndirectory = '{folder}/locks'\nnodeTimeout = '3s'"));
+
+        assert_only_warned(&file, &format!("has a folder named \"{folder}\""), "suspicious-location");
+        assert!(sandbox.path(folder).join("locks").is_dir());
+    }
+}
+
+#[test]
+fn prefix_with_a_last_separator_gets_a_warning() {
+    for (prefix, warning) in
+        [("app:lock:", "gives the keys \"app:lock::NAME\""), ("lock_", "set an empty prefix")]
+    {
+        let sandbox = Sandbox::new();
+        let file = sandbox.write("lock.toml", &config(&[sandbox.nodes()], &format!("prefix = '{prefix}'")));
+
+        assert_only_warned(&file, warning, "suspicious-location");
+    }
+}
+
+#[test]
+fn advice_on_a_prefix_shares_the_other_librarys_key() {
+    let fleet = fleet(1);
+    let job = |prefix: &str, name: &str| {
+        let settings = format!("prefix = '{prefix}'");
+        finish(configured(&fleet.admin_urls(), &settings, &["run", "-w", "2", name, "true"]))
+    };
+    for key in ["app:lock:job", "lock_job"] {
+        fleet.server(0).command(&["SET", key, "another-library", "PX", "600000"]).unwrap();
+    }
+
+    job("app:lock:", "job").exits(0).reports("remove the last colon");
+    job("app:lock", "job").exits(1);
+    job("lock_", "job").exits(0).reports("set an empty prefix, and begin each name with this one");
+    job("", "lock_job").exits(1);
+}
+
+#[test]
+fn login_without_a_redis_gets_a_warning() {
+    let sandbox = Sandbox::new();
+    let file =
+        sandbox.write("lock.toml", &config(&[sandbox.nodes()], "username = 'app'\npassword = 'hunter2'"));
+
+    assert_only_warned(&file, "username, password in [lock.redlock] have no effect", "unused-setting");
+}
+
+#[test]
+fn trailing_space_is_reported_once() {
+    let sandbox = Sandbox::new();
+    let run = |arguments: &[&str]| finish(configured(&[sandbox.nodes()], "prefix = 'app '", arguments));
+
+    let logged = run(&["run", "--log", "text", "a", "true"]).exits(0);
+    let doctor = run(&["doctor"]).exits(1).prints("[look-alike-character]");
+
+    for ran in [logged, doctor] {
+        assert_eq!(format!("{}{}", ran.stdout, ran.stderr).matches("white space").count(), 1, "{ran}");
+    }
+}
+
+#[test]
+fn variable_named_after_a_method_warns_but_fails_no_check() {
+    let sandbox = Sandbox::new();
+    let run = |subcommand, arguments: &[&str]| {
+        finish(sandbox.redlock(subcommand, arguments).env("REDLOCK_WAIT_AT_MOST", "5s")).exits(0)
+    };
+
+    run("run", &["a", "true"])
+        .reports("REDLOCK_WAIT_AT_MOST is set, but has no effect")
+        .reports("acquireTimeout");
+    run("run", &["--log", "text", "a", "true"]).reports("REDLOCK_WAIT_AT_MOST");
+    run("doctor", &[]).prints("REDLOCK_WAIT_AT_MOST is set, but has no effect [unused-setting]");
+}
+
+#[test]
+fn refused_password_gets_its_likely_mistake() {
+    let server = RedisServer::options().arg("--requirepass", "hunter2").start().unwrap();
+
+    for (password, mistake) in [
+        ("${HUNTER2}", "not expanded"),
+        ("/run/secrets/hunter2", "passwordFile"),
+        ("PASSWORD=hunter2", "only the value"),
+        ("\"hunter2\"", "quotation marks"),
+        ("hunter2 # new", "a comment"),
+    ] {
+        let mut job = configured(&[server.address()], "", &["run", "a", "true"]);
+        let ran = finish(job.env("REDLOCK_PASSWORD", password)).exits(78).reports(mistake);
+        assert!(!ran.stderr.to_lowercase().contains("hunter2"), "{ran}");
     }
 }

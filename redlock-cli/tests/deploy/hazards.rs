@@ -117,34 +117,64 @@ fn higher_node_timeout_lets_the_check_pass_with_a_distant_node() {
     run_with_exactly(&scheduled_check(), &advised).exits(0);
 }
 
-/// Follows the runbook's advice for a set-up that `doctor` always warns about.
-fn assert_check_works_without_doctor(table: &str, kill_servers: impl FnOnce()) {
-    let check = scheduled_check();
-    let without_doctor = check.replace(" && redlock doctor", "");
+/// The check for setups that `doctor` always warns about.
+fn check_with_accepted_warnings() -> String {
+    page::block("operations.md", "# Accepts")
+}
 
-    run_with(&without_doctor, table).exits(0);
-    run_with(&check, table).exits(1);
+/// Checks that only the accepted warnings keep the plain check from passing.
+#[track_caller]
+fn assert_only_accepted_warnings(table: &str) {
+    run_with("redlock init --yes", table).exits(0);
 
+    let healthy = run_with(&check_with_accepted_warnings(), table).exits(0);
+    assert!(healthy.stdout.is_empty() && healthy.stderr.is_empty(), "cron would send mail: {healthy}");
+    run_with(&scheduled_check(), table).exits(1);
+}
+
+#[track_caller]
+fn assert_outage_is_found(table: &str) {
     // By default, `wait` would give up only after more than a minute.
-    kill_servers();
-    run_with(&without_doctor.replace("wait", "wait --timeout 0"), table).exits(1).prints("127.0.0.1:");
+    let check = check_with_accepted_warnings().replace("wait", "wait --timeout 0");
+    run_with(&check, table).exits(1).prints("127.0.0.1:");
 }
 
 #[test]
-fn scheduled_check_without_doctor_finds_a_dead_memcached() {
-    let server = MemcachedServer::start().unwrap();
+fn scheduled_check_on_memcached_finds_full_memory_and_an_outage() {
+    let options = ["-M", "-F", "-o", "no_slab_reassign", "-m", "64"];
+    let server = MemcachedServer::options().args(options).start().unwrap();
     let table = format!("[lock.redlock]\nnodes = [{:?}]", server.url());
-    run_with("redlock init --yes", &table).exits(0);
+    assert_only_accepted_warnings(&table);
 
-    assert_check_works_without_doctor(&table, || server.kill());
+    // This takes three quarters of the memory, and leaves room for locks.
+    let value = "x".repeat(1_000);
+    let items: String =
+        (0..47_500).map(|n| format!("set fill{n:05} 0 0 1000 noreply\r\n{value}\r\n")).collect();
+    server.talk(&format!("{items}mn\r\n"), "MN\r\n").unwrap();
+    run_with(&check_with_accepted_warnings(), &table)
+        .exits(1)
+        .prints("[memory-nearly-full]")
+        .prints("Locks work");
+
+    server.kill();
+    assert_outage_is_found(&table);
 }
 
 #[test]
-fn scheduled_check_without_doctor_finds_sentinels_without_a_master() {
-    let group = steady_sentinels(RedisSentinels::start().unwrap());
+fn scheduled_check_on_sentinel_finds_full_memory_and_an_outage() {
+    let options = RedisServer::options().arg("--min-replicas-to-write", "1");
+    let group = steady_sentinels(RedisSentinels::start_with(&options).unwrap());
     let sentinels = group.sentinel_addresses();
-    let table =
-        format!("[lock.redis]\naddrs = {sentinels:?}\nmasterName = {:?}", RedisSentinels::MASTER_NAME);
+    let name = RedisSentinels::MASTER_NAME;
+    let table = format!("[lock.redis]\naddrs = {sentinels:?}\nmasterName = {name:?}\nrestartGuard = true");
+    assert_only_accepted_warnings(&table);
 
-    assert_check_works_without_doctor(&table, || group.servers().for_each(RedisServer::kill));
+    nearly_fill_memory(group.master().unwrap());
+    run_with(&check_with_accepted_warnings(), &table)
+        .exits(1)
+        .prints("[memory-nearly-full]")
+        .prints("Locks work");
+
+    group.servers().for_each(RedisServer::kill);
+    assert_outage_is_found(&table);
 }

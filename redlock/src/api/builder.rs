@@ -11,8 +11,10 @@ mod mixed_schemes;
 mod node_config;
 mod node_set;
 mod stale_names;
+mod suspicious;
 mod user_node;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,6 +112,8 @@ pub struct LocksBuilder {
     settings: Settings,
     env: Option<Arc<dyn Env>>,
     protections: Protections,
+    /// The warnings about suspicious settings that were logged before the builder connects.
+    logged_warnings: BTreeSet<String>,
 }
 
 /// A node in the form in which it was given to the builder.
@@ -133,6 +137,7 @@ impl LocksBuilder {
     pub(crate) fn with_settings(settings: Settings) -> Self {
         Self {
             nodes: Vec::new(),
+            logged_warnings: BTreeSet::new(),
             prefix: None,
             access: access::CommonAccess::default(),
             quorum: None,

@@ -16,6 +16,9 @@
 //! passed the checks, and so does a restarted Redis or memcached. A setting that becomes unsafe
 //! later only causes a warning.
 //!
+//! Each finding has a stable [code](Finding::code), such as `single-server`. Compare that instead
+//! of its text, which may change.
+//!
 //! # Errors
 //! * Redis below 6.0 (`BuildError::Misconfigured`), Garnet, Kvrocks, an active replica of KeyDB, a
 //!   sentinel, or a server without scripts

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::store::Backend;
 use super::value::parse_boolean;
-use super::{Config, Reader, duration, timing};
+use super::{Config, Reader, duration, timing, unknown};
 use super::{ConfigError, ConfigErrorKind};
 #[cfg(feature = "redis")]
 use super::{node_list, redis};
@@ -73,7 +73,8 @@ fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
 /// clients to other keys.
 pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
     let keys = Backend::ALL.into_iter().flat_map(Backend::own_keys).chain(timing::KEYS);
-    let names: BTreeSet<_> = keys.chain(["ttl", "maxTtl", "tls", "user"]).map(variable_of).collect();
+    let methods = unknown::METHODS.map(|(method, _)| method);
+    let names: BTreeSet<_> = keys.chain(methods).chain(["tls", "user"]).map(variable_of).collect();
     for name in names.iter().filter(|name| lookup(name).is_some()) {
         match name.as_str() {
             NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF | PASSWORD_FILE => {}
@@ -148,6 +149,8 @@ pub(super) fn from_nodes(
         settings: timing::defaults(Backend::Redlock),
         quorum: None,
         start_without_quorum: false,
+        #[cfg(feature = "redis")]
+        unused_keys: Vec::new(),
     })
 }
 

@@ -14,34 +14,57 @@ const INVALID_ARRAY: &str = "it begins like an array of strings, but is not one;
                              escaped slashes, or A,B";
 const TORN_LOGIN: &str = "a user or password has a space or a comma, which separate nodes: write %20 or %2C for \
                           it, or give the password separately";
+const COMMENT: &str =
+    "it is followed by a comment, which is read as more nodes; move the comment to a line of its own";
+const YAML_LIST: &str =
+    "it looks like a YAML list; remove the dashes, and separate the nodes by commas: A,B,C";
 
-/// Returns the URL or address of each node.
-pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
-    let text = without_quotes(typos::trim(text));
-    let Some(items) = within_brackets(text) else { return split_plain(text) };
-
-    if items.starts_with(QUOTES) {
-        return parse_array(text).ok_or_else(|| INVALID_ARRAY.to_owned());
-    }
-
-    // Helm prints a list as `[A B C]`, and YAML has `[A, B, C]`.
-    split_plain(items)
+/// A list without the quotes and brackets around it.
+enum List<'a> {
+    /// An array of strings, with its brackets.
+    Array(&'a str),
+    /// Items between commas or spaces.
+    Plain(&'a str),
 }
 
-/// Like [`split`], but refuses a list from which a node seems to be missing. `REDLOCK_NODES` cannot
+impl<'a> List<'a> {
+    fn of(text: &'a str) -> Self {
+        let text = without_quotes(typos::trim(text));
+        match within_brackets(text) {
+            Some(items) if items.starts_with(QUOTES) => Self::Array(text),
+            // Helm prints a list as `[A B C]`, and YAML has `[A, B, C]`.
+            Some(items) => Self::Plain(items),
+            None => Self::Plain(text),
+        }
+    }
+
+    fn split(self) -> Result<Vec<String>, String> {
+        match self {
+            Self::Array(text) => parse_array(text).ok_or_else(|| INVALID_ARRAY.to_owned()),
+            Self::Plain(items) => split_plain(items),
+        }
+    }
+}
+
+/// Returns the URL or address of each node.
+#[cfg(any(feature = "redis", test))]
+pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
+    List::of(text).split()
+}
+
+/// Like `split`, but refuses a list from which a node seems to be missing. `REDLOCK_NODES` cannot
 /// do so, because it has always skipped blank items.
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 pub(super) fn split_complete(text: &str) -> Result<Vec<String>, String> {
-    let list = without_quotes(typos::trim(text));
-    let items = within_brackets(list).unwrap_or(list);
-    let is_array = items.starts_with(QUOTES);
-
-    let pieces = typos::without_last_comma(items.split(','));
-    if !is_array && items.contains(',') && pieces.iter().any(|piece| typos::trim(piece).is_empty()) {
+    let list = List::of(text);
+    if let List::Plain(items) = list
+        && items.contains(',')
+        && typos::without_last_comma(items.split(',')).iter().any(|piece| typos::trim(piece).is_empty())
+    {
         return Err("an item is empty; look for a doubled comma or an unset variable".to_owned());
     }
 
-    split(text)
+    list.split()
 }
 
 /// Removes the quotes around a whole list. Docker's environment files, for example, keep them.
@@ -92,6 +115,13 @@ fn split_plain(text: &str) -> Result<Vec<String>, String> {
     let mut after_url = urls.iter().skip_while(|url| !url.contains("://"));
     if after_url.any(|piece| piece.contains('@') && !piece.contains("://")) {
         return Err(TORN_LOGIN.to_owned());
+    }
+
+    if urls.iter().any(|url| url.starts_with('#')) {
+        return Err(COMMENT.to_owned());
+    }
+    if urls.len() > 1 && urls.iter().step_by(2).all(|url| url == "-") {
+        return Err(YAML_LIST.to_owned());
     }
 
     Ok(urls)

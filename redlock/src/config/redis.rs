@@ -8,6 +8,7 @@ use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, access, tls};
 use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Login;
+use crate::backend::common::typos;
 use crate::backend::redis::{RedisConfig, RedisConfigError};
 
 /// The default host of due.
@@ -145,6 +146,10 @@ fn parse_address(text: &str) -> Result<RedisConfig, String> {
     if text.contains("://") {
         let problem = "expected host:port; a URL belongs in [lock.redlock]: nodes = [\"redis://...\"]";
         return Err(problem.to_owned());
+    }
+
+    if text.contains([',', ';']) {
+        return Err(typos::SEVERAL.to_owned());
     }
 
     RedisConfig::from_address(text).ok_or_else(|| nodes::ADDRESS_EXPECTED.to_owned())

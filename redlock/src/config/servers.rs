@@ -6,6 +6,7 @@ use std::path::Path;
 use super::document::Table;
 use super::{ConfigError, ConfigErrorKind, access};
 use crate::backend::common::login::Login;
+use crate::backend::common::typos;
 
 /// Passes `addrs` to `parse`; the default is this machine. `position` says which address an error
 /// is about, counted from 1.
@@ -21,8 +22,12 @@ pub(super) fn addresses<T, E: Display>(
 
     let (texts, lines): (Vec<_>, Vec<_>) = entry.list()?.into_iter().unzip();
     parse(texts.iter().map(String::as_str).collect()).map_err(|problem| {
-        let error = entry.error(ConfigErrorKind::InvalidValue, problem.to_string());
-        match position(&problem).and_then(|position| lines.get(position.saturating_sub(1))) {
+        let index = position(&problem).map(|position| position.saturating_sub(1));
+        let is_list = index.and_then(|index| texts.get(index)).is_some_and(|text| text.contains([',', ';']));
+        let problem = if is_list { typos::SEVERAL.to_owned() } else { problem.to_string() };
+
+        let error = entry.error(ConfigErrorKind::InvalidValue, problem);
+        match index.and_then(|index| lines.get(index)) {
             Some(&line) => error.on_line(line),
             None => error,
         }

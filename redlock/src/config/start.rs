@@ -7,7 +7,7 @@ use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::locks::Locks;
 use crate::id::{InvalidTtl, Ttl};
 
-use super::{Config, ConfigError, ConfigErrorKind, suspicious};
+use super::{Config, ConfigError, ConfigErrorKind};
 
 impl Config {
     /// Replaces `maxExpiration`, and lowers `expiration` to it if necessary.
@@ -54,7 +54,8 @@ impl Config {
         if super::environment::expects_tls() {
             self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
         }
-        suspicious::warn(&self.nodes);
+        #[cfg(feature = "redis")]
+        super::unused::warn(&self.unused_keys, &self.nodes);
 
         let mut builder = LocksBuilder::with_settings(self.settings);
         if let Some(size) = self.quorum {
@@ -63,7 +64,7 @@ impl Config {
         if self.start_without_quorum {
             builder = builder.start_without_quorum();
         }
-        Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node))
+        Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node).with_warnings_logged())
     }
 }
 

@@ -5,16 +5,47 @@ use super::store::Backend;
 use super::timing;
 use super::{ConfigError, ConfigErrorKind};
 
+/// The methods of `LocksBuilder` whose keys have other names, each with its key.
+pub(super) const METHODS: [(&str, &str); 5] = [
+    ("ttl", "expiration"),
+    ("max_ttl", "maxExpiration"),
+    ("wait_at_most", "acquireTimeout"),
+    ("retries", "acquireMaxRetries"),
+    ("renew_at_most", "renewLimit"),
+];
+
 /// Fails if the table of `backend` has an unknown key.
 pub(super) fn refuse_keys(table: &Table<'_>, backend: Backend) -> Result<(), ConfigError> {
     let known: Vec<_> = backend.own_keys().into_iter().chain(timing::KEYS).collect();
     for entry in table.entries() {
+        if key_of_method(entry.key).is_some() {
+            return Err(methods(&entry, table));
+        }
         if !known.iter().any(|name| is_same_name(entry.key, name)) {
             return Err(key(&entry, &known));
         }
     }
 
     Ok(())
+}
+
+fn key_of_method(name: &str) -> Option<&'static str> {
+    METHODS.into_iter().find(|(method, _)| is_same_name(method, name)).map(|(_, key)| key)
+}
+
+/// The error for a method's name. It translates all such names in the table, so that one edit
+/// corrects them.
+fn methods(entry: &Entry<'_>, table: &Table<'_>) -> ConfigError {
+    let mut corrections = Vec::new();
+    for other in table.entries() {
+        if let Some(key) = key_of_method(other.key) {
+            corrections.push(format!("{key} for {}", other.key));
+        }
+    }
+
+    let problem =
+        format!("there is no such key, only a method of that name; write {}", corrections.join(", "));
+    entry.error(ConfigErrorKind::UnknownKey, problem)
 }
 
 pub(super) fn key(entry: &Entry<'_>, known: &[&str]) -> ConfigError {

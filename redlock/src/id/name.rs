@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::{Readable, debug_as_message, slot};
+use super::{Readable, damage, debug_as_message, slot};
 
 /// The name of a lock: 1 to [`LockName::MAX_BYTES`] arbitrary bytes.
 ///
@@ -45,6 +45,20 @@ impl LockName {
     /// The name's bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Describes how a template or an environment file has probably damaged this name, in words
+    /// that can follow it in a warning. Such a name is valid, but is another lock than the intended
+    /// one. The rules and the wording may change.
+    ///
+    /// ```
+    /// # use redlock::LockName;
+    /// assert!(LockName::new("report-${TENANT}")?.likely_mistake().is_some());
+    /// assert!(LockName::new("report-acme")?.likely_mistake().is_none());
+    /// # Ok::<(), redlock::InvalidName>(())
+    /// ```
+    pub fn likely_mistake(&self) -> Option<&'static str> {
+        damage::describe(&String::from_utf8_lossy(&self.0))
     }
 
     /// The name of a semaphore's permit with this slot, for [`Locks::look`](crate::Locks::look) and

@@ -36,6 +36,10 @@ pub(crate) enum Cause {
     /// The server's first replies have no ids in the right places. One misplaced reply looks the
     /// same, so a second connection must confirm it.
     Unmatched,
+    /// The server has closed every connection right after the TLS handshake, as it does if it
+    /// rejects the client's certificate.
+    #[cfg_attr(not(feature = "etcd"), allow(dead_code))]
+    CertificateInDoubt,
 
     /// The server runs, but cannot serve now.
     CannotServe,
@@ -60,6 +64,10 @@ pub(crate) enum Cause {
     ClusterDown,
     /// The server is no member of any Cluster.
     NoCluster,
+
+    /// A directory cannot be used, so there is no server to start.
+    #[cfg_attr(not(all(feature = "file", unix)), allow(dead_code))]
+    Directory,
 
     /// The grant comes from a server that this client has yet to check.
     Unvetted,

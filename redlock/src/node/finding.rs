@@ -512,6 +512,14 @@ pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
         Cause::Silent | Cause::Reset => {
             "check whether the server is frozen or overloaded, and check its address and the network"
         }
+        Cause::CertificateInDoubt => {
+            "the port is open, so check the server's log. If it verifies clients (etcd: --client-cert-auth), set \
+             certFile and keyFile to a certificate that it trusts"
+        }
+        Cause::Directory => {
+            "check the path and its file system. If the directory is new, the first client creates it, and so \
+             does `redlock doctor --try`"
+        }
         _ if cause.doubts_scheme() => SCHEME_ADVICE,
         _ => "if this persists, fix the cause; `redlock wait` returns when the node is serving again",
     }

@@ -9,6 +9,8 @@ use clap::builder::{PossibleValue, PossibleValuesParser, StyledStr, TypedValuePa
 use clap::error::{ContextKind, ContextValue};
 use redlock::preflight::{Finding, FindingKind, Severity};
 
+use crate::parse;
+
 macro_rules! codes {
     ($($constant:ident = $name:literal,)*) => {
         $(pub(super) const $constant: &str = $name;)*
@@ -32,6 +34,8 @@ codes! {
 
 // The command finds these causes too, so it uses the library's codes for them.
 pub(super) const CLOCK_OFFSET: &str = "clock-offset";
+pub(super) const LOOK_ALIKE_CHARACTER: &str = "look-alike-character";
+pub(super) const OTHER: &str = "other";
 pub(super) const UNUSABLE: &str = "unusable";
 pub(super) const UNUSED_SETTING: &str = "unused-setting";
 
@@ -58,6 +62,13 @@ fn ignorable() -> impl Iterator<Item = &'static str> {
     all().filter(|&code| code != NO_QUORUM)
 }
 
+/// The most similar code. Unlike clap's measure, this one favours a common beginning, so that
+/// `single-node` leads to `single-server`.
+fn nearest(typed: &str) -> &'static str {
+    let similarity = |code| strsim::jaro_winkler(typed, code);
+    ignorable().max_by(|one, other| similarity(one).total_cmp(&similarity(other))).unwrap_or(OTHER)
+}
+
 /// Parses the value of `--ignore`.
 #[derive(Clone)]
 pub(super) struct IgnorableCode;
@@ -76,14 +87,17 @@ impl TypedValueParser for IgnorableCode {
             Err(error) => error,
         };
 
-        // clap has suggested the nearest code. The list of all codes would bury that.
+        // The list of all codes would bury the suggestion.
         error.remove(ContextKind::ValidValue);
 
-        let mut tip = "the report shows each finding's code in square brackets";
-        if value == NO_QUORUM {
+        let tip = if value == NO_QUORUM {
             error.remove(ContextKind::SuggestedValue);
-            tip = "this finding cannot be ignored, because it means that no lock can be acquired";
-        }
+            "this finding cannot be ignored, because it means that no lock can be acquired"
+        } else {
+            let nearest = nearest(&parse::normalized(value));
+            error.insert(ContextKind::SuggestedValue, ContextValue::String(nearest.to_owned()));
+            "the report shows each finding's code in square brackets"
+        };
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![StyledStr::from(tip)]));
         Err(error)
     }
@@ -95,7 +109,47 @@ impl TypedValueParser for IgnorableCode {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    /// The codes in the first column of the runbook's tables of findings.
+    fn documented() -> Vec<String> {
+        let runbook = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbook.md")).unwrap();
+        let (_, section) = runbook.split_once("\n## Findings\n").unwrap();
+        let section = section.split("\n## ").next().unwrap();
+
+        let mut codes = Vec::new();
+        for row in section.lines().filter(|line| line.starts_with("| `")) {
+            let cells: Vec<_> = row.trim_matches('|').split(" | ").map(str::trim).collect();
+            assert!(cells.len() == 3 && !cells.contains(&""), "a row needs a meaning and a remedy: {row}");
+            codes.extend(cells[0].split(", ").map(|code| code.trim_matches('`').to_owned()));
+        }
+        codes
+    }
+
+    #[test]
+    fn runbook_lists_each_code_once() {
+        let mut documented = documented();
+        let mut known: Vec<_> = all().collect();
+        documented.sort_unstable();
+        known.sort_unstable();
+
+        for code in &known {
+            assert!(documented.iter().any(|row| row == code), "add a row for `{code}` to docs/runbook.md");
+        }
+        assert_eq!(documented, known);
+        assert!(known.windows(2).all(|pair| pair[0] != pair[1]), "two causes share a code: {known:?}");
+    }
+
+    #[test]
+    fn published_codes_remain() {
+        let published =
+            fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat/codes")).unwrap();
+        for code in published.lines() {
+            assert!(all().any(|known| known == code), "scripts may pass --ignore {code}, so keep that code");
+        }
+    }
 
     #[test]
     fn codes_are_lowercase_words() {
@@ -107,7 +161,7 @@ mod tests {
 
     #[test]
     fn borrowed_codes_are_the_librarys() {
-        for code in [CLOCK_OFFSET, NO_QUORUM, UNUSABLE, UNUSED_SETTING] {
+        for code in [CLOCK_OFFSET, LOOK_ALIKE_CHARACTER, NO_QUORUM, OTHER, UNUSABLE, UNUSED_SETTING] {
             assert!(Finding::CODES.contains(&code), "{code}");
         }
     }

@@ -246,5 +246,6 @@ fn print_new_configuration(change: &NodeSetChange, next: u8) {
         "and with the URLs of these nodes. Keep the scheme (such as rediss://), user and password of each:",
     );
     change.new_nodes().for_each(|node| output::line(format_args!("  {}", node.address())));
+    output::line("If a configuration sets `quorum`, remove that key: the new set has its own majority.");
     output::line(format_args!("Then run this command again, with --step {next}."));
 }

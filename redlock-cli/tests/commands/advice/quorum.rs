@@ -50,3 +50,19 @@ fn init_changes_the_quorum() {
     let service = client(&fleet.urls()).quorum(3).build_blocking().unwrap();
     service.lock("payout").acquire().unwrap().release().unwrap();
 }
+
+#[test]
+fn added_node_needs_the_stated_quorum_removed() {
+    let fleet = RedisFleet::start(4).unwrap();
+    let urls = fleet.urls();
+    let members = &urls[..3];
+    drop(client(members).init_blocking().unwrap());
+    let job = ["run", "-w", "20", "job", "true"];
+
+    finish(configured(members, "quorum = 2", &["nodes", "add", &urls[3], "--yes"]))
+        .exits(75)
+        .prints("If a configuration sets `quorum`, remove that key");
+
+    finish(configured(&urls, "nodeSet = 1\nquorum = 2", &job)).exits(78);
+    finish(configured(&urls, "nodeSet = 1", &job)).exits(0);
+}

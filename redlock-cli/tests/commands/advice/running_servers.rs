@@ -3,7 +3,7 @@
 use redlock::testing::servers::{RedisCluster, RedisServer};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Finished, at, configured, finish};
+use crate::support::{Finished, Sandbox, at, configured, finish};
 
 const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
@@ -93,4 +93,48 @@ fn cluster_member_without_slots_needs_no_start() {
 
     let ran = finish(at(&[member.admin_url()], &["doctor", "--cluster"])).exits(69);
     ran.prints("it knows no slots").prints("-> if this persists, fix the cause");
+}
+
+#[test]
+fn new_directory_needs_no_start() {
+    let sandbox = Sandbox::new();
+
+    let ran = finish(sandbox.redlock("doctor", &[])).exits(69).prints("`redlock doctor --try`");
+    assert!(!ran.stdout.contains("start it"), "{ran}");
+
+    finish(sandbox.redlock("doctor", &["--try"])).exits(0);
+}
+
+#[test]
+#[cfg(feature = "etcd")]
+fn etcd_that_verifies_clients_needs_a_certificate() {
+    let certificates = Certificates::new();
+    let options = redlock::testing::servers::EtcdEnsemble::options();
+    let ensemble = options.tls(certificates.server(true)).start(1).unwrap();
+    let sandbox = Sandbox::new();
+    let run = |keys: &str, arguments: &[&str]| {
+        let table = format!(
+            "[lock.etcd]\naddrs = {:?}\nconnectTimeout = '20s'\nnodeTimeout = '3s'",
+            ensemble.addresses()
+        );
+        let file = sandbox
+            .write("lock.toml", &format!("{table}\ncaFile = {:?}\n{keys}", certificates.text("ca.crt")));
+        finish(crate::support::redlock(arguments).env("REDLOCK_CONFIG", file))
+    };
+    let identity = |files: &Certificates| {
+        format!("certFile = {:?}\nkeyFile = {:?}", files.text("client.crt"), files.text("client.key"))
+    };
+
+    // The server's alert arrives only sometimes, so one start would not show both messages.
+    let foreign = Certificates::new();
+    for keys in [String::new(), identity(&foreign)] {
+        for _ in 0..5 {
+            let ran = run(&keys, &["run", "a", "true"]).reports("certFile");
+            assert!(!ran.stderr.contains("start_without_quorum"), "{ran}");
+        }
+        let ran = run(&keys, DOCTOR).prints("certFile");
+        assert!(!ran.stdout.contains("start it"), "{ran}");
+    }
+
+    run(&identity(&certificates), &["run", "-w", "20", "a", "true"]).exits(0);
 }

@@ -210,10 +210,11 @@ impl LocksBuilder {
 
         let checks = preflight::run_on_probed(env, nodes, replies, Criteria::new(quorum, settings));
         let mut report = Box::pin(checks).await;
-        self.add_look_alike_warnings(&mut report);
 
         let mut findings = report.refused(self.strict);
-        if !self.strict {
+        if self.strict {
+            findings.extend(self.look_alike_warnings());
+        } else {
             // Ignore findings about nodes whose probe failed. Those nodes cannot vote until they
             // pass these checks later.
             for node in failed {
@@ -309,6 +310,7 @@ impl LocksBuilder {
         }
 
         self.warn_of_ignored_settings();
+        self.warn_of_suspicious_settings();
         Ok(nodes)
     }
 

@@ -18,7 +18,7 @@ use crate::backend::zookeeper::ZooKeeperConfigError;
 use crate::engine::fleet::start;
 use crate::engine::fleet::voting::preflight;
 use crate::id::{InvalidTtl, debug_as_message};
-use crate::node::{Finding, NodeError};
+use crate::node::{Cause, Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};
 
 /// A [`Locks`](crate::Locks) could not be built. No connections or threads are left behind.
@@ -126,9 +126,9 @@ pub enum BuildError {
     },
     /// Too few nodes can be reached.
     #[error(
-        "no quorum: {} of {} node{} must answer, and {} did not: {}; a service can start anyway with \
-         start_without_quorum()",
-        quorum.size(), quorum.nodes(), if quorum.nodes() == 1 { "" } else { "s" }, nodes.len(), list(nodes)
+        "no quorum: {} of {} node{} must answer, and {} did not: {}{}",
+        quorum.size(), quorum.nodes(), if quorum.nodes() == 1 { "" } else { "s" }, nodes.len(), list(nodes),
+        advice_on_starting(nodes)
     )]
     NoQuorum {
         /// The quorum that is needed.
@@ -209,4 +209,12 @@ fn list(nodes: &[NodeError]) -> String {
     let messages: Vec<_> =
         groups.iter().map(|(addresses, detail)| format!("{addresses}: {detail}")).collect();
     messages.join("; ")
+}
+
+/// Suggests a start without a quorum, unless that would only hide a likely mistake in the settings.
+fn advice_on_starting(nodes: &[NodeError]) -> &'static str {
+    if nodes.iter().any(|error| error.cause == Cause::CertificateInDoubt) {
+        return "";
+    }
+    "; a service can start anyway with start_without_quorum()"
 }

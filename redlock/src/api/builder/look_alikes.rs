@@ -3,26 +3,31 @@
 //! Such characters are neither rejected nor corrected, because running clients may hold locks under
 //! keys that contain them.
 
-use super::{LocksBuilder, NodeConfig};
-use crate::api::preflight::Report;
+use std::collections::BTreeMap;
+
+use super::LocksBuilder;
 use crate::backend::common::typos;
-use crate::node::Code;
+use crate::node::{Code, CodedKind, Finding};
+
+const ADVICE: &str = "clients with and without that character use different locks, and do not exclude each other; \
+                      stop the clients that have it, and retype the setting";
 
 impl LocksBuilder {
-    pub(super) fn add_look_alike_warnings(&self, report: &mut Report) {
-        let mut problems: Vec<String> = self.node_configs().flat_map(|config| problems(&config)).collect();
-        problems.sort_unstable();
-        problems.dedup();
-        for what in problems {
-            let advice = "clients with and without that character use different locks, and do not exclude \
-                          each other; stop the clients that have it, and retype the setting";
-            report.add(Code::LookAlikeCharacter.warning(what).with_advice(advice).about(None));
+    /// The warnings for a report or a strict client, each once. They are logged together with the
+    /// other [suspicious](super::suspicious) settings.
+    pub(super) fn look_alike_warnings(&self) -> Vec<Finding> {
+        let mut warnings = BTreeMap::new();
+        for node in self.node_configs() {
+            for warning in node.location().into_iter().filter_map(|(setting, text)| finding(setting, text)) {
+                warnings.insert(warning.to_string(), warning.about(None));
+            }
         }
+        warnings.into_values().collect()
     }
 }
 
-fn problems(config: &NodeConfig) -> Vec<String> {
-    config.location().into_iter().filter_map(|(setting, text)| problem(setting, text)).collect()
+pub(super) fn finding(setting: &str, text: &str) -> Option<CodedKind> {
+    Some(Code::LookAlikeCharacter.warning(problem(setting, text)?).with_advice(ADVICE))
 }
 
 fn problem(setting: &str, text: &str) -> Option<String> {

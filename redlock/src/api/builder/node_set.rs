@@ -34,7 +34,7 @@ impl LocksBuilder {
         refuse_duplicates(&nodes)?;
 
         // The change assumes a majority quorum in both the old and the new set.
-        if self.quorum.is_some_and(|quorum| quorum != nodes.len() / 2 + 1) {
+        if self.quorum.is_some_and(|quorum| !is_majority(quorum, nodes.len())) {
             return Err(NodeSetError::NotMajority);
         }
 
@@ -97,7 +97,8 @@ impl LocksBuilder {
         if !adds {
             sources.remove(changing);
         }
-        let after = Self { nodes: sources, ..self.clone() }.node_set(number);
+        // A stated quorum is the majority of the old set.
+        let after = Self { nodes: sources, quorum: None, ..self.clone() }.node_set(number);
 
         let driver = self.driver(env, nodes, all, &settings, None);
         Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
@@ -120,11 +121,16 @@ impl LocksBuilder {
     }
 }
 
+fn is_majority(quorum: usize, nodes: usize) -> bool {
+    Quorum::majority(nodes).is_ok_and(|majority| majority.size() == quorum)
+}
+
 /// Whether most of the admitted nodes store a quorum above a majority. A stray node of another
 /// fleet does not decide this, so that it can still be removed.
 fn stores_larger_quorum(nodes: &[Arc<dyn Node>]) -> bool {
     let admitted: Vec<_> = nodes.iter().filter_map(|node| node.standing().admitted()).collect();
-    let larger = admitted.iter().filter(|stored| stored.quorum > stored.nodes / 2 + 1).count();
+    let larger =
+        admitted.iter().filter(|stored| !is_majority(stored.quorum as usize, stored.nodes as usize)).count();
     larger > admitted.len() / 2
 }
 

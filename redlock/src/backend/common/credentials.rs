@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::helper_threads::HelperThreads;
 use crate::env::{Env, catch_panic, spawn_callback};
+use crate::id::damage;
 
 /// The threads on which one node calls the provider. There are two, so that one hung call does not
 /// block the next.
@@ -49,16 +50,50 @@ impl Credentials {
         self.username.as_deref().unwrap_or_default()
     }
 
-    /// A hint to append to the error if a server rejects the password. Usually empty.
+    /// A hint to append to the error if a server rejects the password. Usually empty, and never a
+    /// part of the password.
     pub(crate) fn hint(&self) -> &'static str {
-        if self.password.ends_with(char::is_whitespace) {
+        let password = self.password.as_str();
+        if password.ends_with(char::is_whitespace) {
             "; the password ends with white space"
-        } else if self.password.starts_with(char::is_whitespace) {
+        } else if password.starts_with(char::is_whitespace) {
             "; the password begins with white space"
+        } else if password.contains(" #") || password.contains("\t#") {
+            "; the password seems to be followed by a comment"
+        } else if damage::is_quoted(password) {
+            "; the password includes its quotation marks"
+        } else if damage::has_variable(password)
+            || password.strip_prefix('$').is_some_and(damage::is_variable_name)
+        {
+            "; the password looks like a variable that was not expanded"
+        } else if is_like_path(password) {
+            "; the password looks like a path: name a file with passwordFile or REDLOCK_PASSWORD_FILE"
+        } else if is_like_assignment(password) {
+            "; the password looks like KEY=value: give only the value"
         } else {
             ""
         }
     }
+}
+
+/// Whether the text begins like `/run/secrets/` or `./`. Base64 can begin with a slash too, but
+/// hardly with a folder in lower case.
+fn is_like_path(text: &str) -> bool {
+    if ["./", "../", "~/", "file:/"].iter().any(|start| text.starts_with(start)) {
+        return true;
+    }
+
+    let Some((folder, _)) = text.strip_prefix('/').and_then(|rest| rest.split_once('/')) else {
+        return false;
+    };
+    folder.len() > 2 && folder.bytes().all(|byte| byte.is_ascii_lowercase())
+}
+
+/// Whether the text is a line of an environment file. The padding of Base64 has no value after it.
+fn is_like_assignment(text: &str) -> bool {
+    let Some((key, value)) = text.trim_start_matches("export ").split_once('=') else { return false };
+    let is_key = damage::is_variable_name(key) || key.trim_end().eq_ignore_ascii_case("password");
+    is_key && !value.trim_matches('=').is_empty()
 }
 
 impl fmt::Debug for Credentials {
@@ -161,3 +196,34 @@ impl PartialEq for Provider {
 }
 
 impl Eq for Provider {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn likely_mistake_in_a_password_is_named() {
+        for (password, mistake) in [
+            ("${REDIS_PASSWORD}", "not expanded"),
+            ("$REDIS_PASSWORD", "not expanded"),
+            ("{{ .Values.password }}", "not expanded"),
+            ("/run/secrets/redis", "passwordFile"),
+            ("./password.txt", "passwordFile"),
+            ("REDIS_PASSWORD=hunter2", "only the value"),
+            ("export PASSWORD=hunter2==", "only the value"),
+            ("\"hunter2\"", "quotation marks"),
+            ("'hunter2' # rotated in May", "a comment"),
+        ] {
+            assert!(Credentials::new(password).hint().contains(mistake), "{password}");
+        }
+    }
+
+    #[test]
+    fn ordinary_password_gets_no_hint() {
+        for password in
+            ["hunter2", "open sesame", "/Ab3/xQ+9w==", "MFRGGZDF====", "pa$$word#1", "$2b$12$abc", "a=b"]
+        {
+            assert_eq!(Credentials::new(password).hint(), "", "{password}");
+        }
+    }
+}

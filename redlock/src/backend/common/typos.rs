@@ -1,8 +1,8 @@
 //! Cleans up values that users have typed, and explains mistakes that are hard to spot.
 
 /// The error message for a list of addresses where a single address was expected.
-pub(crate) const SEVERAL: &str =
-    "it looks like several addresses; separate them by commas, and in a program pass `list.split(',')`";
+pub(crate) const SEVERAL: &str = "it looks like several addresses; write [\"A\", \"B\"] in a file, A,B in a variable or option, and \
+     `list.split(',')` in a program";
 
 /// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret, or
 /// on a part of a key.
@@ -117,6 +117,26 @@ fn foreign_scheme(scheme: &str) -> Option<String> {
     Some(format!("its scheme belongs to another library; write {spelling}"))
 }
 
+/// Explains what to write for a node that has no scheme, but is or has a path.
+fn path_without_scheme(text: &str) -> Option<&'static str> {
+    if text.ends_with(".toml") {
+        return Some("it looks like a configuration file; name that with --config or REDLOCK_CONFIG");
+    }
+    if text.starts_with(['/', '.', '~']) && !text.starts_with("//") {
+        return Some(
+            "it looks like a path; write file:///PATH for a directory of locks, or unix:///PATH for the socket of a \
+             Redis. A configuration file is named with --config or REDLOCK_CONFIG",
+        );
+    }
+
+    // A number after the slash would be the database of a Redis.
+    let (_, path) = text.split_once('/')?;
+    if port(text).is_none() || text.contains('@') || path.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    Some("it looks like the address of a ZooKeeper; write zookeeper://A,B,C/PATH")
+}
+
 /// Explains a common mistake in a URL that failed to parse. The message does not quote the URL,
 /// which may contain a password.
 pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
@@ -136,9 +156,17 @@ pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
         return Some(spelling);
     }
 
-    // A semicolon before the last `@` may belong to a password.
+    if scheme.is_empty()
+        && let Some(advice) = path_without_scheme(url)
+    {
+        return Some(advice.to_owned());
+    }
+
+    // A separator before the last `@` may belong to a password.
     let after_login = url.rsplit('@').next()?;
-    let has_several_addresses = url.matches("://").count() > 1 || after_login.contains(';');
+    let may_have_commas = !scheme.is_empty() && !scheme.starts_with("redis");
+    let has_separator = after_login.contains(';') || (after_login.contains(',') && !may_have_commas);
+    let has_several_addresses = url.matches("://").count() > 1 || has_separator;
     if has_several_addresses {
         return Some(if is_ensemble(scheme) { ensemble(scheme) } else { SEVERAL.to_owned() });
     }

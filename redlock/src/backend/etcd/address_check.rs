@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 
 use super::channel;
+use super::failure::Doubt;
 use super::identity::{LeaseTest, Membership, WORDING};
 use super::state::EtcdState;
 use crate::backend::common::addresses::compare_all;
@@ -51,7 +52,7 @@ impl EtcdState {
         test: Option<&LeaseTest>,
     ) -> Option<Sample> {
         let dialer = &self.ensemble.transport.dialer;
-        let client = channel::connect(dialer, server, Some(resolved), false).await.ok()?.client;
+        let client = channel::connect(dialer, server, Some(resolved), Doubt::None).await.ok()?.client;
         let membership = within(&*self.env, self.timeout, Membership::read(client.clone())).await?.ok()?;
 
         let twin = match test {

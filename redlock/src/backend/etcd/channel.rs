@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use tokio::sync::watch;
 use tonic::transport::Uri;
 
-use super::failure::{Failure, Result};
+use super::failure::{Doubt, Failure, Result};
 use super::socket::Socket;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
@@ -40,13 +40,13 @@ pub(super) async fn connect(
     dialer: &Arc<Dialer>,
     server: &Endpoint,
     resolved: Option<SocketAddr>,
-    may_need_tls: bool,
+    doubt: Doubt,
 ) -> Result<Login> {
     let credentials = dialer.credentials(&dialer.access.login, &server.to_string()).await?;
     let (channel, sockets) =
-        open(dialer, server, resolved).await.map_err(|error| Failure::of(&error, may_need_tls))?;
+        open(dialer, server, resolved).await.map_err(|error| Failure::of(&error, doubt))?;
 
-    let client = log_in(dialer, &channel, credentials.as_ref(), may_need_tls).await?;
+    let client = log_in(dialer, &channel, credentials.as_ref(), doubt).await?;
     Ok(Login { client, channel, sockets })
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn log_in(
     dialer: &Dialer,
     channel: &Channel,
     credentials: Option<&Credentials>,
-    may_need_tls: bool,
+    doubt: Doubt,
 ) -> Result<Client> {
     // With `require_leader`, a member that has lost its leader fails requests immediately and ends
     // its watches.
@@ -65,9 +65,7 @@ pub(super) async fn log_in(
     }
 
     let login = async {
-        Client::from_channel(channel.clone(), Some(options))
-            .await
-            .map_err(|error| Failure::of(&error, may_need_tls))
+        Client::from_channel(channel.clone(), Some(options)).await.map_err(|error| Failure::of(&error, doubt))
     };
     let logged_in = dialer.step("the login", login).await;
     let failure = match logged_in {

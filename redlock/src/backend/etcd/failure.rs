@@ -16,6 +16,18 @@ pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 pub(super) const NO_SPACE: &str =
     "its quota is used up: compact and defragment it, raise quota-backend-bytes, then `etcdctl alarm disarm`";
 
+/// The mistake in the client's settings that could explain a closed connection.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Doubt {
+    /// None, for example because a member has replied with these settings.
+    None,
+    /// The server may require TLS.
+    Scheme,
+    /// The server may reject the client's certificate. With TLS 1.3 it says so after the handshake,
+    /// and that alert is often lost when it closes the connection.
+    Certificate,
+}
+
 /// The reason why a request failed. It becomes a [`NodeError`] once the node's address is added.
 #[derive(Debug, Clone)]
 pub(super) struct Failure {
@@ -79,9 +91,8 @@ impl Failure {
         NodeError::new(node, self.kind, self.effect, self.detail).with_cause(self.cause)
     }
 
-    /// Classifies an error from the etcd client. `may_need_tls` says whether the cause could be
-    /// that the server requires TLS.
-    pub(super) fn of(error: &Error, may_need_tls: bool) -> Self {
+    /// Classifies an error from the etcd client.
+    pub(super) fn of(error: &Error, doubt: Doubt) -> Self {
         if let Some(failure) = dial_failure(error) {
             return failure.clone().into();
         }
@@ -92,11 +103,11 @@ impl Failure {
                     Some(message) => of_server(message),
                     // Errors from etcd's auth and Raft modules lack the `etcdserver: ` prefix.
                     None if text.starts_with("auth: ") || text.starts_with("raft") => of_server(text),
-                    None => of_transport(text, &causes(status), may_need_tls),
+                    None => of_transport(text, &causes(status), doubt),
                 }
             }
-            Error::TransportError(error) => of_transport(&error.to_string(), &causes(error), may_need_tls),
-            Error::IoError(error) => of_transport(&error.to_string(), &causes(error), may_need_tls),
+            Error::TransportError(error) => of_transport(&error.to_string(), &causes(error), doubt),
+            Error::IoError(error) => of_transport(&error.to_string(), &causes(error), doubt),
             other => Self::unexpected(&other.to_string()),
         }
     }
@@ -227,7 +238,7 @@ fn wrong_protocol(text: &str) -> Failure {
 
 /// Classifies a connection that broke during a request. This includes TLS errors, because TLS 1.3
 /// reports a rejected client certificate only after the handshake.
-fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
+fn of_transport(text: &str, causes: &str, doubt: Doubt) -> Failure {
     let all = format!("{text}: {causes}");
     if contains_any(&all, &["certificate", "BadCertificate", "HandshakeFailure", "corrupt message", "alert"])
     {
@@ -254,10 +265,15 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
         return wrong_protocol(text).with_unknown_effect();
     }
 
-    let (cause, hint) = if may_need_tls {
-        (Cause::SchemeInDoubt, "; the server may be restarting, or may accept only TLS (etcds://)")
-    } else {
-        (Cause::Other, "")
+    let (cause, hint) = match doubt {
+        Doubt::None => (Cause::Other, ""),
+        Doubt::Scheme => {
+            (Cause::SchemeInDoubt, "; the server may be restarting, or may accept only TLS (etcds://)")
+        }
+        Doubt::Certificate => (
+            Cause::CertificateInDoubt,
+            "; the server may be restarting, or may require a trusted client certificate (certFile, keyFile)",
+        ),
     };
     let detail = format!("the connection ended before the reply: {text}{hint}");
     Failure::unreachable(NodeErrorKind::Disconnected, detail).with_cause(cause).with_unknown_effect()

@@ -17,7 +17,7 @@ use tonic::codegen::http::Request;
 use tower::ServiceExt as _;
 
 use super::channel::{self, Login, Sockets};
-use super::failure::{Failure, Result, dial_failure};
+use super::failure::{Doubt, Failure, Result, dial_failure};
 use super::socket::Socket;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
@@ -51,9 +51,12 @@ impl Transport {
         self.has_any_reply.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a closed connection could mean that the server requires TLS.
-    pub(super) fn may_need_tls(&self) -> bool {
-        self.dialer.access.tls.is_none() && !self.has_any_reply.load(Ordering::Relaxed)
+    /// The setting that a closed connection puts in doubt.
+    pub(super) fn doubt(&self) -> Doubt {
+        if self.has_any_reply.load(Ordering::Relaxed) {
+            return Doubt::None;
+        }
+        if self.dialer.access.tls.is_some() { Doubt::Certificate } else { Doubt::Scheme }
     }
 }
 
@@ -67,7 +70,7 @@ impl Session {
     /// Connects and logs in.
     pub(super) async fn open(transport: &Arc<Transport>, server: &Endpoint) -> Result<Arc<Self>> {
         let Login { client, channel, sockets } =
-            channel::connect(&transport.dialer, server, None, transport.may_need_tls()).await?;
+            channel::connect(&transport.dialer, server, None, transport.doubt()).await?;
 
         let monitor = Arc::new(Monitor {
             transport: Arc::clone(transport),
@@ -105,7 +108,7 @@ impl Session {
     }
 
     fn classify(&self, error: &Error) -> Failure {
-        let failure = Failure::of(error, self.monitor.transport.may_need_tls());
+        let failure = Failure::of(error, self.monitor.transport.doubt());
         if failure.kind == NodeErrorKind::Disconnected
             && let Some(silence) = self.socket().and_then(|socket| socket.failure())
         {

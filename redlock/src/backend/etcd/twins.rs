@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 use super::evidence::{Address, Identified};
-use super::failure::{Failure, Result, reply_within};
+use super::failure::{Doubt, Failure, Result, reply_within};
 use super::identity::{Cluster, LeaseTest, Membership};
 use super::session::Session;
 use crate::env::Env;
@@ -46,7 +46,7 @@ impl Comparison<'_> {
             return Ok(Placement { cluster: assumed, untested: Vec::new() });
         }
 
-        let test = &LeaseTest::new(env).map_err(|error| Failure::of(&error, false))?;
+        let test = &LeaseTest::new(env).map_err(|error| Failure::of(&error, Doubt::None))?;
         let mut tests = FuturesUnordered::new();
         let mut is_refuted = false;
         for (index, other) in others {

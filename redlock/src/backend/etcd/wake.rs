@@ -329,5 +329,5 @@ fn ended(why: &str) -> Failure {
 }
 
 fn failed(error: &Error, shared: &EtcdState) -> Failure {
-    Failure::of(error, shared.ensemble.transport.may_need_tls())
+    Failure::of(error, shared.ensemble.transport.doubt())
 }

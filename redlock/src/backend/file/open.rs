@@ -17,7 +17,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::quarantine::Quarantine;
 use crate::env::{Env, lock};
-use crate::node::{Incarnation, NodeErrorKind};
+use crate::node::{Cause, Incarnation, NodeErrorKind};
 
 /// A directory that is opened when it is needed.
 #[derive(Debug)]
@@ -115,7 +115,10 @@ impl LazyDirectory {
         let root = self.root.clone();
         let machine = self.machine.clone();
         let clocks = Clocks::read(&*self.env);
-        let opened = self.run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access)).await?;
+        let opened = self
+            .run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access))
+            .await
+            .map_err(of_directory)?;
 
         if opened.is_some() {
             let is_replacement = self.was_open.swap(true, Ordering::Relaxed);
@@ -171,6 +174,14 @@ impl LazyDirectory {
         }));
         outcome.await.unwrap_or_else(|_| Err(ended()))
     }
+}
+
+/// Keeps the advice for an unreachable server from being given for a directory.
+fn of_directory(failure: Failure) -> Failure {
+    if failure.kind != NodeErrorKind::Unreachable {
+        return failure;
+    }
+    failure.with_cause(Cause::Directory)
 }
 
 /// The error for work that cannot run because the node's threads have ended.

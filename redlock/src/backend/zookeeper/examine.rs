@@ -124,12 +124,15 @@ fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<C
         return None;
     }
 
-    Some(
-        Code::ShortSessions
-            .finding(
-                if max_ttl < Duration::from_secs(1) { Severity::Error } else { Severity::Warning },
-                format!("sessions last {granted:?} there, which allows a TTL of at most {max_ttl:?}"),
-            )
-            .with_advice("raise maxSessionTimeout on the servers, or lower maxExpiration"),
-    )
+    let severity = if max_ttl < Duration::from_secs(1) { Severity::Error } else { Severity::Warning };
+    let limit = if max_ttl.is_zero() {
+        format!(
+            "is too short for any lock: a session must outlast the TTL by 1.5 x touchDelay ({:?})",
+            shared.config.overhead()
+        )
+    } else {
+        format!("allows a TTL of at most {max_ttl:?}")
+    };
+    let what = format!("sessions last {granted:?} there, which {limit}");
+    Some(Code::ShortSessions.finding(severity, what).with_advice(shared.advice_on_short_session(session)))
 }

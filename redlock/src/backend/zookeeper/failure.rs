@@ -11,6 +11,9 @@ pub(super) const LOGIN_REQUIRED: &str = "the server requires a kind of login tha
     given; only a user and a password (the scheme `digest`) are supported, so the server must allow \
     them, and must not require SASL or Kerberos";
 
+/// ZooKeeper's error `EPHEMERALONLOCALSESSION`, for which the client library has no variant.
+pub(super) const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
+
 impl From<Error> for Failure {
     /// Errors with which the server rejects a request are classified as having no effect.
     fn from(error: Error) -> Self {
@@ -41,6 +44,12 @@ impl From<Error> for Failure {
                     format!("the server does not support a request ({error}); 3.5 or later is needed");
                 return Self::new(Kind::Unsupported, detail);
             }
+            Error::UnexpectedErrorCode(EPHEMERAL_ON_LOCAL_SESSION) => (
+                Kind::Unsupported,
+                Effect::None,
+                "the server has local sessions, which cannot own a lock's ephemeral znode; set \
+                 localSessionsUpgradingEnabled=true on every member",
+            ),
             Error::NoHosts => (Kind::Unreachable, Effect::None, "no member of the ensemble can be reached"),
             Error::Timeout => (Kind::Timeout, Effect::Unknown, "no reply in time"),
             Error::SessionMoved => {

@@ -6,6 +6,7 @@ use zookeeper_client::{Client, CreateMode, Error};
 
 use super::candidate::Candidate;
 use super::clash;
+use super::failure::EPHEMERAL_ON_LOCAL_SESSION;
 use super::session::{Session, found};
 use super::state::ZooKeeperState;
 use super::sweep::sweep_at_start;
@@ -61,8 +62,24 @@ async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), 
     let client = &session.client;
     clash::check_folders(shared, client).await?;
 
-    // Do a dry run of creating the first missing znode of the path. The transaction's second step
-    // always fails, so nothing is written.
+    // A server with local sessions explains its refusal only for a plain create, and ends the
+    // session at a transaction. So send such a create first. It changes nothing, because its parent
+    // does not exist.
+    let orphan = format!("{}/trial", session.marker);
+    let options = session.options(CreateMode::Ephemeral);
+    let plain = client.create(&orphan, b"", &options);
+    let (plain, in_transaction) = join(plain, try_first_missing_znode(session)).await;
+
+    match plain {
+        Err(error @ Error::UnexpectedErrorCode(EPHEMERAL_ON_LOCAL_SESSION)) => Err(error.into()),
+        _ => in_transaction,
+    }
+}
+
+/// Does a dry run of creating the first missing znode of the marker's path. The transaction's
+/// second step always fails, so nothing is written.
+async fn try_first_missing_znode(session: &Session) -> Result<(), Failure> {
+    let client = &session.client;
     let mut path = session.marker.as_str();
     while let Some((parent, _)) = path.rsplit_once('/') {
         let mut trial = client.new_multi_writer();

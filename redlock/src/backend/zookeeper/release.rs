@@ -7,6 +7,7 @@ use futures::future::{join_all, select};
 use zookeeper_client::{Error, MultiWriter};
 
 use super::change::{MAX_ATTEMPTS, check_holder, remaining, too_many_conflicts, wrong_type};
+use super::clash;
 use super::failure::is_conflict;
 use super::paths::NamePaths;
 use super::record::Holder;
@@ -101,6 +102,14 @@ impl ZooKeeperState {
 
         let counter = seen.counter_value();
         let Some(lock) = seen.lock else {
+            // No client could acquire such a name, so it is not free.
+            if let Some(refusal) = clash::refusal(self, &paths, &seen) {
+                return Err(refusal);
+            }
+            if seen.has_foreign_data {
+                return Err(wrong_type(self, &paths.name));
+            }
+
             self.quarantine.validate_vacancy().map_err(|failure| failure.to_error(&self.address))?;
             return Ok(Inspection::new(false, None).with_counter(counter));
         };

@@ -140,17 +140,31 @@ impl ZooKeeperState {
         if session.timeout >= needed {
             return Ok(());
         }
-        let advice = if session.timeout < self.config.requested() {
-            "the servers limit the session: raise maxSessionTimeout there, or lower the TTL and maxExpiration"
-        } else {
-            "raise sessionTimeout, or lower the TTL"
-        };
+        let advice = self.advice_on_short_session(session);
         let detail = format!(
             "the session lasts {:?}, but a lock of {ttl:?} needs a session of {needed:?} (the TTL plus 1.5 \
              x touchDelay): {advice}",
             session.timeout,
         );
         Err(self.error(NodeErrorKind::Unsupported, detail))
+    }
+
+    /// Lists the settings that would let this session outlast a lock.
+    pub(super) fn advice_on_short_session(&self, session: &Session) -> String {
+        let longer_session = if session.timeout < self.config.requested() {
+            "raise maxSessionTimeout on the servers"
+        } else {
+            "raise sessionTimeout"
+        };
+        let allows_locks = session.timeout > self.config.overhead();
+        let shorter_locks = if allows_locks { "; or lower the TTL and maxExpiration" } else { "" };
+
+        format!(
+            "{longer_session}{shorter_locks}; or lower touchDelay from {:?}, but keep it above tickTime x \
+             (syncLimit + 1/2) of the servers plus the latency to them. That key needs [lock.zookeeper], with the \
+             same prefix as now",
+            self.config.touch_delay
+        )
     }
 
     /// The latest reading of the leader's clock.

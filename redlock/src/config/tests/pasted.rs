@@ -91,3 +91,53 @@ fn an_option_to_skip_tls_verification_gets_advice_on_certificates() {
         assert!(error.contains("caFile") && !error.contains("password"), "{error}");
     }
 }
+
+#[test]
+fn text_that_is_no_list_of_nodes_gets_advice() {
+    for (list, advice) in [
+        ("https://a:2379,https://b:2379", "etcds:// in place of https://"),
+        ("/run/lock/orders", "file:///PATH"),
+        ("./locks", "file:///PATH"),
+        ("/run/redis.sock", "unix:///PATH"),
+        ("etc/lock.toml", "--config or REDLOCK_CONFIG"),
+        ("a:2181/app", "zookeeper://A,B,C/PATH"),
+        ("a:2181,b:2181/app", "zookeeper://A,B,C/PATH"),
+        ("a:1,redis://:hunter2@b:1 # production", "followed by a comment"),
+        (r#"["a:1", "b:1"] #production"#, "followed by a comment"),
+        ("- a:1\n- redis://:hunter2@b:1\n", "remove the dashes"),
+        ("- a:1", "remove the dashes"),
+        (r#"["a:1,b:1"]"#, r#"["A", "B"]"#),
+    ] {
+        let error = Config::from_nodes(list, "--nodes").unwrap_err().to_string();
+        assert!(error.contains(advice) && !error.contains("hunter2"), "{list}: {error}");
+    }
+}
+
+#[test]
+fn addresses_in_one_string_get_the_array_to_write() {
+    for table in [
+        "[lock.redlock]\nnodes = ['a:1,b:1']",
+        "[lock.redlock]\nnodes = ['redis://:hunter2@a:1,b:1']",
+        "[lock.redis]\naddrs = ['a:1, b:1']",
+        #[cfg(feature = "etcd")]
+        "[lock.etcd]\naddrs = ['a:1,b:1']",
+        #[cfg(feature = "memcached")]
+        "[lock.memcache]\naddrs = ['a:1,b:1']",
+    ] {
+        let error = load(table).unwrap_err().to_string();
+        assert!(error.contains(r#"["A", "B"]"#) && !error.contains("hunter2"), "{table}: {error}");
+    }
+}
+
+#[test]
+fn names_of_methods_are_translated_in_one_error() {
+    let mut text = "[lock.redlock]\nnodes = ['a']\nttl = '5s'\nmax_ttl = '9s'\nwait_at_most = '1s'\nretries = 3\nrenew_at_most = '1h'".to_owned();
+    let error = load(&text).unwrap_err();
+    assert_eq!(error.kind(), ConfigErrorKind::UnknownKey);
+
+    for (method, key) in crate::config::unknown::METHODS {
+        assert!(error.to_string().contains(&format!("{key} for {method}")), "{error}");
+        text = text.replace(&format!("\n{method} ="), &format!("\n{key} ="));
+    }
+    load(&text).unwrap();
+}

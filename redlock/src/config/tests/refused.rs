@@ -307,7 +307,11 @@ fn a_quorum_without_nodes_or_with_too_many_is_refused() {
 #[test]
 fn a_bad_node_is_named_by_its_position_and_line() {
     for (node, problem) in [
-        ("http://b:1", "a Redis URL must begin with redis:// or rediss://"),
+        (
+            "http://b:1",
+            "its scheme is not redis:// or rediss://. For etcd, write etcd://A,B,C in place of http://, or etcds:// in \
+             place of https://. The other stores have zookeeper://, memcached:// and file://",
+        ),
         (
             "redis://b/x",
             "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2",

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::{Monitor, ping};
 use crate::backend::common::task::{sleep, within};
 use crate::backend::etcd::channel::log_in;
-use crate::backend::etcd::failure::Result;
+use crate::backend::etcd::failure::{Doubt, Result};
 use crate::backend::etcd::keys::TOP;
 use crate::env::lock;
 use crate::id::Instant;
@@ -71,7 +71,7 @@ impl Monitor {
     async fn replace_token(&self) -> Result<()> {
         let dialer = &self.transport.dialer;
         let credentials = dialer.credentials(&dialer.access.login, &self.server.to_string()).await?;
-        let client = log_in(dialer, &self.channel, credentials.as_ref(), false).await?;
+        let client = log_in(dialer, &self.channel, credentials.as_ref(), Doubt::None).await?;
         dialer.on_accepted();
 
         *lock(&self.client) = client;

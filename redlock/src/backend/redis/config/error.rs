@@ -18,7 +18,10 @@ pub enum RedisConfigError {
         reason: String,
     },
     /// The URL has an unsupported scheme.
-    #[error("a Redis URL must begin with redis:// or rediss://")]
+    #[error(
+        "its scheme is not redis:// or rediss://. For etcd, write etcd://A,B,C in place of http://, or etcds:// in \
+         place of https://. The other stores have zookeeper://, memcached:// and file://"
+    )]
     Scheme,
     /// The Unix socket's URL has a host, lacks a path or has an unknown option, or TLS is enabled
     /// for the socket.

@@ -76,7 +76,7 @@ fn report_is_sorted_by_severity_and_gives_advice() {
     assert_eq!(lines[2], format!("error    {}", first.address()));
     assert_eq!(
         lines[3].trim(),
-        "evicts locks when its memory is full (maxmemory-policy volatile-lru, maxmemory 100.0 MiB)"
+        "evicts locks when its memory is full (maxmemory-policy volatile-lru, maxmemory 100.0 MiB) [eviction]"
     );
     assert!(lines[4].trim().starts_with("-> set maxmemory-policy to noeviction there"), "{}", lines[4]);
     assert!(lines[5].trim().starts_with("-> or accept lost locks"), "{}", lines[5]);

@@ -61,6 +61,8 @@ fn data_of_another_program_is_never_overwritten() {
     runtime.block_on(program.create("/app/empty", b"", &options)).unwrap();
 
     clash(acquire(&node, "config", 1, 40_000), "/app/config contains");
+    let inspected = block_on(Arc::clone(&node).inspect(redlock::LockName::new("config").unwrap()));
+    assert!(inspected.unwrap_err().detail.contains("/app/config contains"));
     assert_eq!(ensemble.data("/app/config").unwrap().unwrap(), b"db=primary");
     assert_eq!(locked(&ensemble, "/app"), 0);
 

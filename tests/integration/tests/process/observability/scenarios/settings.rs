@@ -139,6 +139,11 @@ pub(super) fn nodes_are_misconfigured(stage: &Stage) {
     let nodes = fleet.iter().map(RedisServer::address).collect::<Vec<_>>().join(", ");
     let warned = stage.events("preflight warns", "nodes", &nodes);
     assert!(warned.iter().all(|line| !line.field("advice").is_empty()) && !warned.is_empty(), "{warned:?}");
+    assert!(warned.iter().any(|line| line.field("code") == "restart-loses-locks"), "{warned:?}");
+
+    // A prefix from the builder gets the same warning as one from a file.
+    let _copied = stage.build(support::builder_with_prefix(&fleet, "redlock:"));
+    assert_eq!(stage.said("preflight warns", "code", "suspicious-location"), 1);
 }
 
 pub(super) fn idle_client_reports_a_full_node(stage: &Stage) {

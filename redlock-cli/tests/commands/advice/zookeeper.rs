@@ -1,0 +1,64 @@
+//! Mistakes on ZooKeeper get advice that works.
+
+use std::time::Duration;
+
+use redlock::testing::servers::ZooKeeperEnsemble;
+
+use crate::support::{Finished, Sandbox, at, configured, finish, redlock};
+
+const JOB: &[&str] = &["run", "-w", "20", "a", "true"];
+
+fn with_own_table(ensemble: &ZooKeeperEnsemble, keys: &str, arguments: &[&str]) -> Finished {
+    let sandbox = Sandbox::new();
+    let table = format!(
+        "[lock.zookeeper]\naddrs = {:?}\nconnectTimeout = '20s'\nnodeTimeout = '3s'",
+        ensemble.addresses()
+    );
+    let file = sandbox.write("lock.toml", &format!("{table}\n{keys}"));
+    finish(redlock(arguments).env("REDLOCK_CONFIG", file))
+}
+
+#[test]
+fn short_sessions_need_a_lower_touch_delay() {
+    let options = ZooKeeperEnsemble::options().tick(Duration::from_millis(500));
+    let ensemble = options.longest_session(Duration::from_secs(10)).start(1).unwrap();
+
+    let ran = with_own_table(&ensemble, "", JOB)
+        .exits(78)
+        .reports("too short for any lock")
+        .reports("lower touchDelay");
+    assert!(!ran.stderr.contains("maxExpiration"), "{ran}");
+
+    with_own_table(&ensemble, "touchDelay = '3s'", JOB).exits(0);
+}
+
+#[test]
+fn dropped_login_works_where_the_advice_puts_it() {
+    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
+    let login = "username = 'app'\npassword = 'hunter2'";
+
+    let ran = finish(configured(&[ensemble.url()], login, JOB)).exits(0).reports("have no effect");
+    ran.reports("move the node and these keys to [lock.zookeeper]");
+
+    let moved = with_own_table(&ensemble, &format!("{login}\nprefix = 'private'"), JOB).exits(0);
+    assert_eq!(moved.stderr, "");
+    with_own_table(&ensemble, "prefix = 'private'", JOB).exits(78).reports("belong to another user");
+}
+
+#[test]
+#[ignore = "second tier: ensembles start slowly"]
+fn local_sessions_need_upgrading() {
+    let options = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120));
+    let options = options.setting("localSessionsEnabled", "true");
+
+    let ensemble = options.start(3).unwrap();
+    for address in ensemble.addresses() {
+        let urls = [format!("zookeeper://{address}")];
+        finish(at(&urls, JOB)).exits(78).reports("localSessionsUpgradingEnabled");
+        finish(at(&urls, &["doctor"])).exits(78).prints("localSessionsUpgradingEnabled");
+    }
+    drop(ensemble);
+
+    let upgrading = options.setting("localSessionsUpgradingEnabled", "true").start(3).unwrap();
+    finish(at(&[upgrading.url()], JOB)).exits(0);
+}

@@ -1,0 +1,174 @@
+//! Warns of settings that are valid, but were probably damaged by a template or an environment
+//! file, or copied from elsewhere.
+//!
+//! They are neither rejected nor corrected, because running clients may hold locks with them. The
+//! warnings are only logged, because `strict` must accept them.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU16;
+
+use super::{LocksBuilder, NodeConfig, look_alikes};
+use crate::backend::common::typos;
+use crate::id::damage;
+use crate::node::{Code, CodedKind};
+use crate::telemetry::events;
+
+/// The words that programs and templates print for a value that is not set.
+const NO_VALUE: [&str; 4] = ["null", "undefined", "none", "nil"];
+
+const LOCATION_ADVICE: &str = "it is used as it is, so clients with the intended value use other locks. Stop \
+                               the clients that have this one, and correct it";
+
+impl LocksBuilder {
+    /// Logs the warnings about the present nodes now, instead of each time that the builder
+    /// connects.
+    #[cfg(feature = "config")]
+    pub(crate) fn with_warnings_logged(mut self) -> Self {
+        self.logged_warnings = self.warn_of_suspicious_settings();
+        self
+    }
+
+    /// Logs each warning once, even if several nodes have it. Returns all that have been logged.
+    pub(super) fn warn_of_suspicious_settings(&self) -> BTreeSet<String> {
+        let mut logged = self.logged_warnings.clone();
+        for warning in self.node_configs().flat_map(|node| find(&node)) {
+            let what = warning.to_string();
+            let is_new = logged.insert(what.clone());
+            if is_new {
+                events::preflight_warning(
+                    "",
+                    warning.code.name(),
+                    &what,
+                    &warning.advice().unwrap_or_default(),
+                );
+            }
+        }
+        logged
+    }
+}
+
+/// The warnings about one node's address, prefix and directory.
+fn find(node: &NodeConfig) -> Vec<CodedKind> {
+    let mut found: Vec<_> = hosts(&node.address()).filter_map(suspicious_host).collect();
+    for (setting, text) in node.location() {
+        let of_setting = match setting {
+            "directory" => unexpanded_path(text),
+            _ if joins_with_colon(node) => trailing_separator(text),
+            _ => None,
+        };
+        found.extend(damaged(setting, text).or(of_setting));
+    }
+    found
+}
+
+/// The host names in a node's address.
+fn hosts(address: &str) -> impl Iterator<Item = &str> {
+    // A path can have numbers and colons too.
+    let without_scheme = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let endpoints = without_scheme.split_once('/').map_or(without_scheme, |(endpoints, _)| endpoints);
+
+    // The addresses of sentinels follow the master's name, and those of a Cluster follow a label.
+    let endpoints = endpoints.rsplit_once('@').map_or(endpoints, |(_, endpoints)| endpoints);
+    let endpoints = endpoints.strip_prefix("cluster:").unwrap_or(endpoints);
+    endpoints.split(',').filter_map(|endpoint| Some(endpoint.rsplit_once(':')?.0))
+}
+
+fn suspicious_host(host: &str) -> Option<CodedKind> {
+    let (resemblance, advice) = if host.parse::<NonZeroU16>().is_ok() {
+        ("a port", "repeat the host for each port, as in HOST:7001,HOST:7002")
+    } else if NO_VALUE.contains(&host) {
+        ("a value that was not set", "check the variable or template that supplies the nodes")
+    } else if host.ends_with(".toml") {
+        ("a configuration file", "name such a file with --config or REDLOCK_CONFIG")
+    } else if host == "-" {
+        ("the dash of a YAML list", "remove it, and separate the nodes by commas")
+    } else {
+        return None;
+    };
+
+    let what = format!("{host} is used as a host name, but looks like {resemblance}");
+    Some(Code::SuspiciousHost.warning(what).with_advice(advice))
+}
+
+fn damaged(setting: &str, text: &str) -> Option<CodedKind> {
+    if typos::look_alike(text).is_some() {
+        return look_alikes::finding(setting, text);
+    }
+
+    let is_unset = NO_VALUE.iter().any(|word| text.eq_ignore_ascii_case(word));
+    let problem = if is_unset { "looks like a value that was not set" } else { damage::describe(text)? };
+
+    // Preflight reports surrounding white space too, and one cause has one code.
+    let code = if text == text.trim() { Code::SuspiciousLocation } else { Code::LookAlikeCharacter };
+    Some(code.warning(format!("the {setting} {text:?} {problem}")).with_advice(LOCATION_ADVICE))
+}
+
+/// The warning for a path that only a shell would expand, such as `~/locks` or `$HOME/locks`.
+fn unexpanded_path(path: &str) -> Option<CodedKind> {
+    let needs_shell =
+        |part: &&str| part.starts_with('~') || part.strip_prefix('$').is_some_and(damage::is_variable_name);
+    let folder = path.split('/').find(needs_shell)?;
+
+    let what = format!(
+        "the directory {path:?} has a folder named {folder:?}, because only a shell would expand that"
+    );
+    let advice = "clients that write it elsewhere use other locks. Stop the clients that have it, and write the full path";
+    Some(Code::SuspiciousLocation.warning(what).with_advice(advice))
+}
+
+/// Whether the node's keys are `PREFIX:NAME`. On ZooKeeper, the prefix is a path instead.
+fn joins_with_colon(node: &NodeConfig) -> bool {
+    match node {
+        #[cfg(feature = "zookeeper")]
+        NodeConfig::ZooKeeper(_) => false,
+        _ => true,
+    }
+}
+
+/// The warning for a prefix from a library that puts the name directly behind it.
+fn trailing_separator(prefix: &str) -> Option<CodedKind> {
+    let remedy = match prefix.chars().last()? {
+        ':' => "remove the last colon",
+        '/' | '_' | '-' | '.' => "set an empty prefix, and begin each name with this one",
+        _ => return None,
+    };
+
+    let what = format!(
+        "the prefix {prefix:?} gives the keys \"{}:NAME\", because a colon is added",
+        prefix.escape_debug()
+    );
+    let advice = format!(
+        "a library with the keys \"{}NAME\" does not share these locks. If it should, stop the clients that have this prefix, and {remedy}",
+        prefix.escape_debug()
+    );
+    Some(Code::SuspiciousLocation.warning(what).with_advice(advice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ordinary_settings_are_not_suspicious() {
+        for path in ["/run/lock/a~b", "/srv/MSSQL$EXPRESS/locks", "/srv/$5"] {
+            assert!(unexpanded_path(path).is_none(), "{path}");
+        }
+        for prefix in ["", "due:lock", "{orders}"] {
+            assert!(trailing_separator(prefix).is_none(), "{prefix}");
+        }
+        for address in [
+            "0:6379",
+            "10.0.0.1:7001/2",
+            "[::1]:7001",
+            "[2001:db8::1]:1",
+            "file:///7001",
+            "file:///jobs/02:30",
+            "zookeeper://a:2181/02:30",
+            "memory",
+            "sentinel:none@a:26379",
+            "null.example.com:6379",
+        ] {
+            assert_eq!(hosts(address).find_map(suspicious_host).map(|found| found.code), None, "{address}");
+        }
+    }
+}
