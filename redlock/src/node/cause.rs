@@ -65,6 +65,8 @@ pub(crate) enum Cause {
     /// The server is no member of any Cluster.
     NoCluster,
 
+    /// The name belongs to another program or prefix, and has no lock.
+    ForeignName,
     /// A directory cannot be used, so there is no server to start.
     #[cfg_attr(not(all(feature = "file", unix)), allow(dead_code))]
     Directory,

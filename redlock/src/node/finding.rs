@@ -517,8 +517,7 @@ pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
              certFile and keyFile to a certificate that it trusts"
         }
         Cause::Directory => {
-            "check the path and its file system. If the directory is new, the first client creates it, and so \
-             does `redlock doctor --try`"
+            "check the path and its file system; `redlock doctor --try` creates a directory that is new"
         }
         _ if cause.doubts_scheme() => SCHEME_ADVICE,
         _ => "if this persists, fix the cause; `redlock wait` returns when the node is serving again",

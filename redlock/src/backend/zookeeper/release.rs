@@ -15,7 +15,7 @@ use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::id::{Instant, LockName, OwnerToken};
-use crate::node::{Inspection, NodeError, OwnerId, Released};
+use crate::node::{Cause, Inspection, NodeError, OwnerId, Released};
 
 /// The pause before another attempt to remove an expired lock.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -101,21 +101,19 @@ impl ZooKeeperState {
         let seen = session.read(&paths).await.map_err(|error| self.failed(error))?;
 
         let counter = seen.counter_value();
-        let Some(lock) = seen.lock else {
-            // No client could acquire such a name, so it is not free.
-            if let Some(refusal) = clash::refusal(self, &paths, &seen) {
-                return Err(refusal);
-            }
-            if seen.has_foreign_data {
-                return Err(wrong_type(self, &paths.name));
-            }
-
+        let Some(lock) = &seen.lock else {
             self.quarantine.validate_vacancy().map_err(|failure| failure.to_error(&self.address))?;
+
+            // No client could acquire such a name, so it is not free.
+            let foreign_data = || seen.has_foreign_data.then(|| wrong_type(self, &paths.name));
+            if let Some(refusal) = clash::refusal(self, &paths, &seen).or_else(foreign_data) {
+                return Err(refusal.with_cause(Cause::ForeignName));
+            }
             return Ok(Inspection::new(false, None).with_counter(counter));
         };
 
-        let inspection = Inspection::new(true, remaining(self, &lock)).with_counter(counter);
-        let Some(holder) = lock.holder else { return Err(wrong_type(self, &paths.lock)) };
+        let inspection = Inspection::new(true, remaining(self, lock)).with_counter(counter);
+        let Some(holder) = lock.holder.clone() else { return Err(wrong_type(self, &paths.lock)) };
         Ok(inspection.of_owner(OwnerId::of_stored(holder.owner.as_bytes()), holder.description))
     }
 

@@ -12,7 +12,7 @@ use super::{LockView, Occupancy};
 use crate::engine::fleet::report::in_one_line;
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, count_validated};
 use crate::id::{LockName, debug_as_message};
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::{Cause, NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
 
 /// How many names are inspected concurrently.
@@ -59,6 +59,12 @@ fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
     views.iter().filter(|view| view.occupancy() == Occupancy::Unknown)
 }
 
+/// Whether the listed name is not a lock, because it belongs to another program or prefix.
+fn is_foreign(view: &LockView) -> bool {
+    let errors = view.nodes.iter().filter_map(|node| node.answer.as_ref().err());
+    errors.filter(|error| error.cause == Cause::ForeignName).count() >= view.witnesses
+}
+
 /// Lists all held locks. If the list may be incomplete, returns an error that contains the locks
 /// found so far.
 pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
@@ -75,8 +81,10 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     // certainly has no holder.
     let inspections = futures::stream::iter(names).map(|name| inspect_with_retries(driver, name, timeout));
     let views = inspections.buffered(MAX_CONCURRENT_INSPECTIONS);
-    let found: Vec<LockView> =
-        views.filter(|view| std::future::ready(!view.is_held_by_nobody())).collect().await;
+    let found: Vec<LockView> = views
+        .filter(|view| std::future::ready(!view.is_held_by_nobody() && !is_foreign(view)))
+        .collect()
+        .await;
 
     if listed < needed {
         let nodes = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();

@@ -2,6 +2,7 @@
 //! another program uses too.
 
 use redlock::node::NodeErrorKind;
+use redlock_testkit::support::patient;
 use zookeeper_client::{Acls, CreateMode};
 
 use super::delayed::plain_client;
@@ -61,8 +62,6 @@ fn data_of_another_program_is_never_overwritten() {
     runtime.block_on(program.create("/app/empty", b"", &options)).unwrap();
 
     clash(acquire(&node, "config", 1, 40_000), "/app/config contains");
-    let inspected = block_on(Arc::clone(&node).inspect(redlock::LockName::new("config").unwrap()));
-    assert!(inspected.unwrap_err().detail.contains("/app/config contains"));
     assert_eq!(ensemble.data("/app/config").unwrap().unwrap(), b"db=primary");
     assert_eq!(locked(&ensemble, "/app"), 0);
 
@@ -75,4 +74,20 @@ fn data_of_another_program_is_never_overwritten() {
     release(&node, "empty", 1);
     assert_eq!(ensemble.data("/app/empty").unwrap().unwrap(), b"db=standby");
     assert_eq!(locked(&ensemble, "/app"), 0);
+}
+
+#[test]
+fn data_of_another_program_is_neither_free_nor_listed() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let builder = patient().nodes([ensemble.url()]).max_ttl(Duration::from_secs(10));
+    let locks = block_on(builder.build()).unwrap();
+    let (runtime, program) = plain_client(&ensemble);
+    let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    runtime.block_on(program.create("/redlock/config", b"db=primary", &options)).unwrap();
+
+    let view = block_on(locks.look("config")).unwrap();
+
+    assert!(!view.is_free());
+    assert!(view.nodes[0].answer.as_ref().unwrap_err().detail.starts_with("/redlock/config contains"));
+    assert!(block_on(locks.list()).unwrap().is_empty());
 }
