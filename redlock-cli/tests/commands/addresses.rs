@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use redlock::testing::servers::{RedisCluster, RedisServer};
+use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT, balancer, steady_cluster};
 
 use crate::support::{Process, Sandbox, configured, finish, redlock};
@@ -11,9 +11,12 @@ const DIFFERENT: &str = "lead to different";
 /// The servers of the tests have no persistence, which is a warning.
 const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
+fn timeouts() -> String {
+    format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'")
+}
+
 fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Command {
-    let timeouts = format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'");
-    let config = format!("[lock.redis]\ncluster = true\naddrs = {seeds:?}\n{timeouts}");
+    let config = format!("[lock.redis]\ncluster = true\naddrs = {seeds:?}\n{}", timeouts());
 
     let mut command = redlock(arguments);
     command.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &config));
@@ -80,6 +83,44 @@ fn doctor_accepts_one_restart_between_two_connections() {
     let servers = [vec![before.address(); 4], vec![after.address(); 100]].concat();
 
     assert_finds_one_store(doctor(&balancer(servers).to_string()));
+}
+
+#[test]
+fn stranger_at_an_announced_address_is_named() {
+    let sandbox = Sandbox::new();
+    let cluster = RedisCluster::start(1).unwrap();
+    let stranger = RedisServer::start().unwrap();
+    let announce = |port: u16| {
+        cluster.master(0).command(&["CONFIG", "SET", "cluster-announce-port", &port.to_string()]).unwrap();
+    };
+    let redlock = |arguments| finish(with_seeds(&sandbox, &cluster.addresses(), arguments));
+    let job = &["run", "-n", "job", "true"];
+
+    announce(stranger.port());
+    redlock(job).exits(78).reports("cluster-announce-ip");
+    assert_ne!(redlock(DOCTOR).prints("outside any Cluster").code, Some(0));
+
+    announce(cluster.master(0).port());
+    redlock(job).exits(0);
+    assert!(!redlock(DOCTOR).exits(0).stdout.contains("it is unknown whether"));
+}
+
+#[test]
+fn master_that_cannot_be_identified_is_reported_as_unknown() {
+    let sandbox = Sandbox::new();
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    cluster.master(1).command(&["ACL", "SETUSER", "default", "-cluster|slots"]).unwrap();
+    let unknown = format!("it is unknown whether {} leads", cluster.master(1).address());
+    finish(with_seeds(&sandbox, &cluster.addresses()[..1], DOCTOR)).exits(0).prints(&unknown);
+
+    let group = RedisSentinels::start().unwrap();
+    let sentinel = group.sentinel(0);
+    sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
+    let config =
+        format!("[lock.redis]\nmasterName = 'mymaster'\naddrs = ['{}']\n{}", sentinel.address(), timeouts());
+    let mut doctor = redlock(DOCTOR);
+    doctor.env("REDLOCK_CONFIG", sandbox.write("sentinel.toml", &config));
+    finish(doctor).exits(0).prints("it is unknown whether").prints("+sentinel|master");
 }
 
 /// The user's name is read as the host, and the password as the port and the path.

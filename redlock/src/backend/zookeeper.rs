@@ -159,6 +159,9 @@ const MASKED_ADVICE: &str = "write a slash in a password as %2F, or an `@` in a 
 /// at most half a second. Clients that acquire without waiting can jump the queue. If waiters die
 /// or hang, the ones behind them delete their znodes once the lock has been free for 1 to 1.5 s.
 ///
+/// ZooKeeper's sequence numbers end after 2^31 waiters under one name. The lock still works then,
+/// but its waiters no longer keep their order.
+///
 /// [Observers](crate::Election::observe) stay out of the queue. They only read, once in each
 /// [`poll_interval`](crate::Election::poll_interval).
 ///

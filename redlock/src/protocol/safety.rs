@@ -56,6 +56,9 @@
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | A known stray does not win when the other addresses fail | `LastSeen::complete`, `History::complete`, `Overruled::contains` | | `division_lasts_until_all_addresses_agree`, `failed_members_outvote_a_reinstalled_one` |
+//! | **announced** | | | |
+//! | Behind Sentinel, a server has no vote if most sentinels see another process at its address | `ReachedMaster::recognize` | | `only_a_sighting_during_its_uptime_refutes_a_master` |
+//! | A server at a Cluster's address has no vote if it belongs to another Cluster, or to none | `ReachedMember::recognize` | | `member_is_refused_only_outside_a_cluster_that_still_exists` |
 //! | **replacement** | | | |
 //! | If a store that has no marker loses its data, a client that notices waits for the old locks to expire | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
 //! | **balancer** | | | |
@@ -149,6 +152,7 @@
 //! | `backend/redis/node/noscript_retry.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
 //! | `backend/redis/codec/scripts/period.lua`, `backend/redis/node/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
 //! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
+//! | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | Only with Sentinel or Cluster: a new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
@@ -173,6 +177,8 @@
     allow(dead_code, reason = "no backend needs all of it")
 )]
 pub(crate) mod addresses;
+#[cfg(feature = "redis")]
+pub(crate) mod announced;
 pub(crate) mod aof;
 #[cfg(feature = "memcached")]
 pub(crate) mod balancer;

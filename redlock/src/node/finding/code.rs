@@ -55,6 +55,8 @@ codes! {
     SeveralStores = "several-stores",
     StrayAddress = "stray-address",
     AddressUnchecked = "address-unchecked",
+    WrongServer = "wrong-server",
+    ServerUnconfirmed = "server-unconfirmed",
 
     // Limits.
     MemoryNearlyFull = "memory-nearly-full",

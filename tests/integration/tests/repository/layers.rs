@@ -109,6 +109,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
         let code = if module == "backend" {
             code.replace("crate::protocol::safety::aof::", "")
                 .replace("crate::protocol::safety::addresses::", "")
+                .replace("crate::protocol::safety::announced::", "")
                 .replace("crate::protocol::safety::balancer::", "")
                 .replace("crate::protocol::safety::failover::", "")
                 .replace("crate::protocol::safety::replacement::", "")

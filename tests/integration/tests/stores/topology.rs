@@ -3,6 +3,7 @@
 //! needed.
 
 mod advice;
+mod announced;
 mod clocks;
 mod cluster;
 mod disagreement;

@@ -60,6 +60,12 @@ impl Slots {
 
         Ok(Self { ranges, members, names: names(frame, queried) })
     }
+
+    /// Whether every slot has a master.
+    pub(super) fn is_complete(&self) -> bool {
+        let assigned: i64 = self.ranges.iter().map(|range| i64::from(range.last - range.first) + 1).sum();
+        assigned == SLOT_COUNT
+    }
 }
 
 fn items(frame: &Resp3Frame) -> &[Resp3Frame] {
@@ -199,7 +205,7 @@ impl<'a> Member<'a> {
         let Ok(port) = u64::try_from(self.port) else { return };
         for host in [self.host(queried), self.detail("ip"), self.detail("hostname")].into_iter().flatten() {
             if let Some(address) = Endpoint::from_server(host, port) {
-                members.add_address(address);
+                members.add_address(address, self.id);
             }
         }
     }

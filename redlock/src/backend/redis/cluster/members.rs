@@ -12,8 +12,8 @@ use crate::protocol::safety::addresses::StoreIdentity;
 pub(super) struct Members {
     ids: Vec<String>,
     masters: Vec<Endpoint>,
-    /// The addresses and host names of masters and replicas.
-    addresses: Vec<Endpoint>,
+    /// The addresses and host names of masters and replicas, each with its member's id.
+    addresses: Vec<(Endpoint, String)>,
     /// The slots that have a master, in order.
     slots: Vec<RangeInclusive<u16>>,
 }
@@ -29,8 +29,18 @@ impl Members {
         add_once(&mut self.masters, master);
     }
 
-    pub(super) fn add_address(&mut self, address: Endpoint) {
-        add_once(&mut self.addresses, address);
+    pub(super) fn add_address(&mut self, address: Endpoint, id: &str) {
+        add_once(&mut self.addresses, (address, id.to_owned()));
+    }
+
+    pub(super) fn ids(&self) -> &[String] {
+        &self.ids
+    }
+
+    /// The id of the member at this address, if one is listed.
+    pub(super) fn id_at(&self, address: &Endpoint) -> Option<&str> {
+        let (_, id) = self.addresses.iter().find(|(member, id)| member == address && !id.is_empty())?;
+        Some(id)
     }
 
     pub(super) fn add_slots(&mut self, slots: RangeInclusive<u16>) {
@@ -61,7 +71,7 @@ impl Members {
     /// Whether the seed is one of these members, either by its own address or by one that it
     /// resolves to.
     pub(super) fn includes(&self, seed: &Endpoint, resolved: &[SocketAddr]) -> bool {
-        self.addresses.iter().any(|member| member == seed || is_among(member, resolved))
+        self.addresses.iter().any(|(member, _)| member == seed || is_among(member, resolved))
     }
 }
 
@@ -144,7 +154,7 @@ mod tests {
             [("seed", 1, true), ("127.0.0.1", 1, true), ("127.0.0.1", 2, false), ("other", 1, false)]
         {
             let mut members = Members::default();
-            members.add_address(Endpoint { host: host.to_owned(), port });
+            members.add_address(Endpoint { host: host.to_owned(), port }, "");
             assert_eq!(members.includes(&seed, &resolved), is_listed, "{host}:{port}");
         }
     }

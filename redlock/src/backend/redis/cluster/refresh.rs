@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::{join, pending, select, select_all};
 
+use super::identity::MemberIdentity;
 use super::map::{SlotMap, View};
 use super::seeds::{Seeds, Verdict};
 use super::state::ClusterState;
@@ -39,7 +40,7 @@ async fn is_same_cluster(state: &ClusterState, seed: &Endpoint) -> Result<bool, 
     Ok(state.is_current_cluster(&slots.members))
 }
 
-async fn follow_slots(state: &ClusterState) {
+async fn follow_slots(state: &Arc<ClusterState>) {
     let mut seeds = Seeds::new(state);
     let mut failures: u32 = 0;
     let mut correction = None;
@@ -107,7 +108,7 @@ async fn until_failing(master: &RedisNode) {
 
 /// Publishes the result of a query. Returns `true` if it produced a slot map in which no master is
 /// down.
-fn publish(state: &ClusterState, verdict: Verdict) -> bool {
+fn publish(state: &Arc<ClusterState>, verdict: Verdict) -> bool {
     let slots = match verdict {
         Verdict::Slots(slots) => slots,
         Verdict::Unknown(failure) => {
@@ -175,9 +176,16 @@ fn publish_conflict(state: &ClusterState, failure: Failure) {
     state.view.send_replace(View::Unknown(failure));
 }
 
-fn start_master(state: &ClusterState, master: &Endpoint) -> Arc<RedisNode> {
+fn start_master(state: &Arc<ClusterState>, master: &Endpoint) -> Arc<RedisNode> {
     let config = state.config.at(master);
-    RedisNode::launch(config, Arc::clone(&state.dialer), Arc::clone(&state.env), state.protections)
+    let check = Box::new(MemberIdentity::new(state));
+    RedisNode::launch(
+        config,
+        Arc::clone(&state.dialer),
+        Arc::clone(&state.env),
+        state.protections,
+        Some(check),
+    )
 }
 
 /// Records how far a former master's clock may lag behind ours. That master gets no new requests,

@@ -19,6 +19,10 @@ pub(super) struct Known {
 }
 
 impl ClusterState {
+    pub(super) fn known_members(&self) -> Members {
+        lock(&self.known.members).clone()
+    }
+
     /// Records the Cluster's current members, and starts the quarantine if they have replaced the
     /// known ones.
     pub(super) fn record_members(&self, members: &Members) {

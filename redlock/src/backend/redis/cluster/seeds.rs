@@ -7,6 +7,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
+use super::identity;
 use super::map::Slots;
 use super::members::Members;
 use super::state::ClusterState;
@@ -189,16 +190,19 @@ fn send(state: &ClusterState, seed: usize, addresses: Vec<SocketAddr>) -> BoxFut
     })
 }
 
-/// The diagnostic check that all seeds lead to the same Cluster.
+/// The diagnostic check that all seeds, and the addresses of all masters, lead to the same Cluster.
 pub(super) fn address_check(state: &Arc<ClusterState>) -> Diagnosis {
     diagnosis::on_io_thread(&state.env, state, |state, _| Box::pin(async move { compare_all(&state).await }))
 }
 
 async fn compare_all(state: &ClusterState) -> Vec<CodedKind> {
-    addresses::compare_all(&state.dialer, &WORDING, &state.seeds, |seed, address| {
+    let mut findings = addresses::compare_all(&state.dialer, &WORDING, &state.seeds, |seed, address| {
         Box::pin(async move { Some(state.read_slots_at(seed, vec![address]).await.ok()?.members) })
     })
-    .await
+    .await;
+
+    findings.extend(identity::diagnose(state));
+    findings
 }
 
 /// Builds the error for when no seed could report a slot map.

@@ -92,7 +92,7 @@ impl ClusterState {
             &self.dialer,
             addresses.clone(),
             "CLUSTER",
-            None,
+            Vec::new(),
             vec!["SLOTS".into()],
         );
         let (_, frame) = query.await?;

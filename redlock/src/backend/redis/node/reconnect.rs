@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::{Either, join3, pending, select};
+use futures::future::{Either, FutureExt as _, OptionFuture, join3, pending, select, try_join};
 
 use crate::backend::common::dial::{Dialer, gets_reaction};
 use crate::backend::common::failure::Failure;
@@ -103,11 +103,21 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     let handshake = async {
         guard.verify_protocol(&state.dialer).await?;
         let login = guard.log_in(&state.dialer, credentials.as_ref());
-        set_up(state, config, &guard.connection, login).await
+
+        // This query joins the first round trip.
+        let read_slots =
+            || state.dialer.step("CLUSTER SLOTS", guard.connection.command("CLUSTER", vec!["SLOTS".into()]));
+        let slots = OptionFuture::from(state.member_check.is_some().then(read_slots));
+        try_join(set_up(state, config, &guard.connection, login), slots.map(Ok)).await
     };
-    let session =
+    let (session, slots) =
         handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
     verify_process(state, &session).await?;
+
+    sentinel::verify_master(state, &session).await?;
+    if let (Some(check), Some(slots)) = (&state.member_check, slots) {
+        check.verify(&session, slots).await?;
+    }
 
     if credentials.is_some() {
         guard.connection.on_login();

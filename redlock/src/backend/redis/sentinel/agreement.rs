@@ -57,11 +57,14 @@ pub(super) async fn choose(
     let unconfirmed = (0..sentinels.len()).filter(|&sentinel| replies.master_of(sentinel) != Some(&master));
     *lock(&state.failover.dissent.unconfirmed) = unconfirmed.collect();
 
+    let descriptions = replies.descriptions_of(&master);
+
     // Leave out masters that are known to have been replaced, which only outdated sentinels still
     // name. If such a server became a suspect, it would look like a promoted replica.
     let mut replicas: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
     replicas.retain(|replica| !replaced.contains(&replica.address));
     state.failover.follow(&master, replicas);
+    state.failover.master().identity.descriptions = descriptions;
     Ok(master)
 }
 

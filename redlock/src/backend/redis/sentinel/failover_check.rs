@@ -2,7 +2,8 @@
 //! can reach the servers involved in a failover, and whether an isolated master would stop granting
 //! locks in time.
 //!
-//! None of the findings is an error, because locks work until a failover happens.
+//! None of these findings is an error, because locks work until a failover happens. The same
+//! replies of the sentinels also show the master's [`identity`].
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use futures::future::join;
 use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
-use super::{Wait, query_all};
+use super::{Wait, identity, query_all};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
@@ -36,7 +37,7 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
     let (replies, master) =
         join(query_all(state, master_name, sentinels, true, Wait::ForAll), read_master(state)).await;
 
-    let mut findings = Vec::new();
+    let mut findings = Vec::from_iter(identity::diagnose(state, &replies));
     for (sentinel, failure) in &replies.rest.failed {
         findings.push(
             Code::SentinelDown

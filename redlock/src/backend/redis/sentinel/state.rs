@@ -7,6 +7,7 @@ use tokio::sync::Notify;
 
 use super::agreement::Dissent;
 use super::confirm::Checks;
+use super::identity::MasterIdentity;
 use super::listing::MonitoredReplica;
 use super::releases::NewReleases;
 use super::warnings::Warnings;
@@ -45,6 +46,7 @@ pub(super) struct Master {
     address: Option<Endpoint>,
     /// The replicas that the sentinels listed at that time.
     monitored: Vec<Endpoint>,
+    pub(super) identity: MasterIdentity,
     pub(super) replication_id: String,
     /// The replication id of the previous master, which this one replaced.
     pub(super) predecessor_id: String,

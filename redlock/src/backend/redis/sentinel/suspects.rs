@@ -216,7 +216,8 @@ mod tests {
     fn denied_list_does_not_exclude_a_failover() {
         let master = Endpoint { host: "h".to_owned(), port: 1 };
         let suspect = Endpoint { host: "h".to_owned(), port: 2 };
-        let listed = SentinelReply { master: Some(master.clone()), replicas: Some(Vec::new()) };
+        let listed =
+            SentinelReply { master: Some(master.clone()), replicas: Some(Vec::new()), description: None };
         assert_eq!(report(&listed, &master, &suspect), SentinelReport::NoFailover);
 
         let denied = SentinelReply { replicas: None, ..listed };
@@ -253,7 +254,11 @@ mod tests {
                 down_after: None,
             });
 
-            let reply = SentinelReply { master: Some(local(named)), replicas: Some(replicas.into()) };
+            let reply = SentinelReply {
+                master: Some(local(named)),
+                replicas: Some(replicas.into()),
+                description: None,
+            };
             assert_eq!(report(&reply, &local(1), &local(2)), expected, "{named} {promoted}");
         }
     }

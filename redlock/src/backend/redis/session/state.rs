@@ -4,9 +4,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use fred::interfaces::Resp3Frame;
+use futures::future::BoxFuture;
+
 use super::marker::Marker;
 use super::preflight::Preview;
 use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::Connectivity;
 use crate::backend::common::silence::Ttls;
 use crate::backend::redis::codec::scripts::Hashes;
@@ -29,6 +33,8 @@ pub(crate) struct NodeState {
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) queries: TopologyQueries,
     pub(crate) failover: sentinel::FailoverState,
+    /// Only set for a master of a Cluster.
+    pub(crate) member_check: Option<Box<dyn MemberCheck>>,
     pub(crate) protections: Protections,
     pub(crate) env: Arc<dyn Env>,
     pub(crate) clock: Mutex<NodeClock>,
@@ -46,6 +52,19 @@ pub(crate) struct NodeState {
     pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) connectivity: Connectivity<Session>,
     pub(crate) telemetry: telemetry::Link,
+}
+
+/// Checks that the address of a Cluster's master leads to a member of that Cluster.
+pub(crate) trait MemberCheck: Send + Sync {
+    /// Fails if the server of a new session is a stranger. `slots` is its reply to `CLUSTER SLOTS`.
+    fn verify<'a>(
+        &'a self,
+        session: &'a Session,
+        slots: Result<Resp3Frame, Failure>,
+    ) -> BoxFuture<'a, Result<(), Failure>>;
+
+    /// Whether any server at this address has proved to be a member.
+    fn is_confirmed(&self) -> bool;
 }
 
 /// A connection to a server that has been identified and has our scripts.

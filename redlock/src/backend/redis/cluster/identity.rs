@@ -1,0 +1,132 @@
+//! Collects the evidence for [the rule](crate::protocol::safety::announced) that the server at a
+//! master's address must belong to the Cluster that announces it.
+//!
+//! The ids come from `CLUSTER SLOTS`. Unlike `CLUSTER MYID`, it needs no further permission.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use fred::interfaces::Resp3Frame;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+
+use super::map::Slots;
+use super::members::Members;
+use super::state::ClusterState;
+use crate::backend::common::endpoint::{Endpoint, join};
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::session::state::{MemberCheck, Session};
+use crate::node::{Cause, Code, CodedKind, NodeErrorKind};
+use crate::protocol::safety::announced::{ClusterMode, ReachedMember, Recognition};
+
+const UNKNOWN_ADVICE: &str = "allow +cluster|slots on every member, or make sure that the announced addresses \
+    lead to the members from every client";
+
+/// Checks the servers at one master's address.
+pub(super) struct MemberIdentity {
+    /// The Cluster owns its masters, so they must not own it in turn.
+    cluster: Weak<ClusterState>,
+    is_confirmed: AtomicBool,
+}
+
+impl MemberIdentity {
+    pub(super) fn new(cluster: &Arc<ClusterState>) -> Self {
+        Self { cluster: Arc::downgrade(cluster), is_confirmed: AtomicBool::new(false) }
+    }
+}
+
+impl MemberCheck for MemberIdentity {
+    fn verify<'a>(
+        &'a self,
+        session: &'a Session,
+        slots: Result<Resp3Frame, Failure>,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let Some(cluster) = self.cluster.upgrade() else {
+                return Err(Failure::new(NodeErrorKind::Unreachable, "the Cluster's node was dropped"));
+            };
+            let address = session.config.endpoint();
+            let announced = cluster.known_members();
+
+            let slots = slots.and_then(|frame| Slots::read(&frame, &address));
+            let mode = match &slots {
+                Err(failure) if failure.cause == Cause::NoCluster => ClusterMode::Disabled,
+                Ok(slots) if session.server.is_member && slots.is_complete() => ClusterMode::Enabled,
+                _ => ClusterMode::Unclear,
+            };
+            let own = slots.map(|slots| slots.members).unwrap_or_default();
+            let member = ReachedMember { mode, ids: own.ids(), was_confirmed: self.is_confirmed() };
+
+            let mut recognition = member.recognize(announced.ids(), None);
+            if recognition == Recognition::Disputed {
+                let latest = ask_seeds(&cluster, &address).await;
+                recognition = member.recognize(announced.ids(), latest.as_ref().map(Members::ids));
+            }
+
+            let kind = match recognition {
+                Recognition::Confirmed => {
+                    self.is_confirmed.store(true, Ordering::Relaxed);
+                    return Ok(());
+                }
+                Recognition::Unknown | Recognition::Disputed => return Ok(()),
+                Recognition::Doubtful => NodeErrorKind::NotReady,
+                Recognition::Stranger => NodeErrorKind::Foreign,
+            };
+            Err(Failure::new(kind, mismatch(session, &own, &announced)))
+        })
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(Ordering::Relaxed)
+    }
+}
+
+/// The finding for masters that are in use without having been confirmed.
+pub(super) fn diagnose(cluster: &ClusterState) -> Option<CodedKind> {
+    let mut unknown = Vec::new();
+    for master in cluster.masters() {
+        let is_confirmed = master.state.member_check.as_ref().is_some_and(|check| check.is_confirmed());
+        if !is_confirmed && master.session().is_ok() {
+            unknown.push(master.server());
+        }
+    }
+    if unknown.is_empty() {
+        return None;
+    }
+
+    let what = format!(
+        "it is unknown whether {} leads to the announced member, because its node ids cannot be compared",
+        join(&unknown)
+    );
+    Some(Code::ServerUnconfirmed.unknown(what).with_advice(UNKNOWN_ADVICE))
+}
+
+/// The members in the first reply of any seed, other than the server that is in doubt.
+async fn ask_seeds(cluster: &ClusterState, doubted: &Endpoint) -> Option<Members> {
+    let others = cluster.seeds.iter().filter(|seed| *seed != doubted);
+    let mut queries: FuturesUnordered<_> = others.map(|seed| cluster.read_slots(seed)).collect();
+
+    while let Some(reply) = queries.next().await {
+        if let Ok(slots) = reply {
+            return Some(slots.members);
+        }
+    }
+    None
+}
+
+fn mismatch(session: &Session, own: &Members, announced: &Members) -> String {
+    let address = session.config.endpoint();
+    let run_id = &session.server.run_id;
+    let found = match own.id_at(&address) {
+        Some(id) => format!("the node {id} of another Cluster"),
+        None if own.ids().is_empty() => format!("a server outside any Cluster (run id {run_id})"),
+        None => format!("a member of another Cluster (run id {run_id})"),
+    };
+    let expected = announced.id_at(&address).map_or("a member".to_owned(), |id| format!("the node {id}"));
+
+    format!(
+        "the Cluster announces {expected} at this address, but here it leads to {found}; set \
+         cluster-announce-ip and cluster-announce-port to an address that leads to that member from every client"
+    )
+}

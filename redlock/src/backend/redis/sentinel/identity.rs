@@ -1,0 +1,221 @@
+//! Collects the evidence for [the rule](crate::protocol::safety::announced) that the server at the
+//! master's address must be the one that the sentinels monitor.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+
+use super::listing::value_of;
+use super::{Replies, Wait, endpoint, query_all};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::sleep;
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::config::topology::Topology;
+use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::transport::connection::Peer;
+use crate::id::Instant;
+use crate::node::{Code, CodedKind, NodeErrorKind};
+use crate::protocol::safety::announced::{ReachedMaster, Recognition, Sighting};
+
+/// The bounds of the pause before an unconfirmed server is checked again. Sentinels read their
+/// master's id every 10 s.
+const MIN_PAUSE: Duration = Duration::from_secs(4);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+const UNKNOWN_ADVICE: &str = "allow +sentinel|master on the sentinels, and check again in 10 s; or make sure \
+    that the address in `sentinel monitor` leads to the master from every client";
+
+/// A sentinel's reply to `SENTINEL MASTER`, as far as it identifies the master.
+#[derive(Debug, Clone)]
+pub(super) struct Description {
+    /// `None` until the sentinel has had a reply from the master.
+    run_id: Option<String>,
+    /// The age of that id when the sentinel replied.
+    age: Duration,
+    asked_at: Instant,
+    /// The sentinel's own addresses.
+    addresses: Vec<SocketAddr>,
+}
+
+impl Description {
+    /// Parses the reply of a sentinel that names `master`.
+    pub(super) fn parse(
+        frame: &Resp3Frame,
+        master: &Endpoint,
+        addresses: Vec<SocketAddr>,
+        asked_at: Instant,
+    ) -> Option<Self> {
+        let fields = reply::texts(frame)?;
+        let value = |name| value_of(&fields, name);
+
+        // Until a failover ends, the sentinel that leads it still describes the old master.
+        let is_of_master = endpoint(value("ip"), value("port")).as_ref() == Some(master);
+        let run_id = value("runid").filter(|id| is_of_master && !id.is_empty()).map(str::to_owned);
+
+        let age = value("info-refresh").and_then(|age| age.parse().ok());
+        Some(Self { run_id, age: age.map_or(Duration::MAX, Duration::from_millis), asked_at, addresses })
+    }
+
+    fn sighting(&self, is_loopback: bool, now: Instant) -> Sighting<'_> {
+        let is_remote = || self.addresses.iter().all(|address| is_of_another_machine(address.ip()));
+        Sighting {
+            run_id: self.run_id.as_deref(),
+            age: self.age.saturating_add(now.saturating_since(self.asked_at)),
+            is_remote_loopback: is_loopback && is_remote(),
+        }
+    }
+}
+
+/// Whether the kernel denies that this is one of our own addresses. Nothing is sent.
+fn is_of_another_machine(ip: IpAddr) -> bool {
+    !ip.is_loopback()
+        && UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+/// What is known about the servers at the master's address.
+#[derive(Default)]
+pub(super) struct MasterIdentity {
+    /// The latest description from each sentinel that names this address.
+    pub(super) descriptions: Vec<Option<Description>>,
+    /// The run id that this client has last found there, and when it first did.
+    reached: Option<(String, Instant)>,
+    /// The run id that the sentinels have last confirmed.
+    confirmed: Option<String>,
+}
+
+impl MasterIdentity {
+    fn recognize(&mut self, session: &Session, now: Instant) -> Recognition {
+        let server = &session.server;
+        self.reached.take_if(|(run_id, _)| *run_id != server.run_id);
+        let (_, first_reached) = self.reached.get_or_insert_with(|| (server.run_id.clone(), now));
+
+        let master = ReachedMaster {
+            run_id: server.missing_id().is_none().then_some(&server.run_id),
+            uptime: server.uptime,
+            was_promoted: server.was_promoted,
+            known_for: now.saturating_since(*first_reached),
+            was_confirmed: self.confirmed.is_some(),
+        };
+        let is_loopback = matches!(session.connection.peer, Peer::Tcp(peer) if peer.ip().is_loopback());
+        let sightings: Vec<_> = self
+            .descriptions
+            .iter()
+            .map(|described| {
+                described.as_ref().map(|described| described.sighting(is_loopback, now)).unwrap_or_default()
+            })
+            .collect();
+
+        let recognition = master.recognize(&sightings);
+        if recognition == Recognition::Confirmed {
+            self.confirmed = Some(server.run_id.clone());
+        }
+        recognition
+    }
+
+    /// Whether the sentinels may yet confirm or refute the server of this session.
+    fn is_open(&self, session: &Session) -> bool {
+        let can_compare =
+            session.server.missing_id().is_none() && self.descriptions.iter().any(Option::is_some);
+        can_compare && !self.has_confirmed(session)
+    }
+
+    fn has_confirmed(&self, session: &Session) -> bool {
+        self.confirmed.as_ref() == Some(&session.server.run_id)
+    }
+
+    fn mismatch(&self, session: &Session) -> String {
+        let ours = &session.server.run_id;
+        let mut ids = self.descriptions.iter().flatten().filter_map(|described| described.run_id.as_deref());
+        let theirs = ids.find(|id| id != ours).unwrap_or_default();
+
+        format!(
+            "this address leads to another server here (run id {ours}) than at the sentinels (run id \
+             {theirs}); give `sentinel monitor` an address that leads to the master from every client"
+        )
+    }
+}
+
+/// Fails if the server of a new session is not the master that the sentinels monitor.
+pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Result<(), Failure> {
+    if !state.config.topology.has_sentinels() {
+        return Ok(());
+    }
+
+    let mut recognition = state.failover.master().identity.recognize(session, state.env.now());
+    if recognition == Recognition::Disputed {
+        recognition = Box::pin(ask_again(state, session)).await;
+    }
+    if !recognition.is_refused() {
+        return Ok(());
+    }
+
+    let kind =
+        if recognition == Recognition::Stranger { NodeErrorKind::Foreign } else { NodeErrorKind::NotReady };
+    Err(Failure::new(kind, state.failover.master().identity.mismatch(session)))
+}
+
+/// Completes if the sentinels refute a server that they could not identify when we connected.
+pub(super) async fn until_refuted(state: &NodeState) -> Failure {
+    let mut pause = MIN_PAUSE;
+    loop {
+        sleep(&*state.env, pause).await;
+        pause = MAX_PAUSE.min(pause * 2);
+
+        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+        let is_open = state.failover.master().identity.is_open(&session);
+
+        // The error is transient, because our process may have died unnoticed. The next connection
+        // shows which one has the address now.
+        if is_open && ask_again(state, &session).await.is_refused() {
+            return Failure::new(
+                NodeErrorKind::NotReady,
+                state.failover.master().identity.mismatch(&session),
+            );
+        }
+    }
+}
+
+/// The finding for a server that is in use, although these replies do not confirm it.
+pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<CodedKind> {
+    let session = state.connectivity.now().session().cloned()?;
+    let recognition = recognize_by(state, &session, replies);
+
+    let master = session.config.endpoint();
+    let identity = &state.failover.master().identity;
+    let mismatch = || format!("master {master}: {}", identity.mismatch(&session));
+    match recognition {
+        Recognition::Stranger => Some(Code::WrongServer.error(mismatch())),
+        Recognition::Doubtful | Recognition::Disputed => Some(Code::WrongServer.warning(mismatch())),
+        Recognition::Unknown if !identity.has_confirmed(&session) => {
+            let what = format!(
+                "it is unknown whether {master} is the server that the sentinels monitor, because their run ids \
+                 are missing or may be out of date"
+            );
+            Some(Code::ServerUnconfirmed.unknown(what).with_advice(UNKNOWN_ADVICE))
+        }
+        Recognition::Unknown | Recognition::Confirmed => None,
+    }
+}
+
+async fn ask_again(state: &NodeState, session: &Session) -> Recognition {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
+        return Recognition::Unknown;
+    };
+    let replies = query_all(state, master_name, sentinels, true, Wait::ForAll).await;
+    recognize_by(state, session, &replies)
+}
+
+fn recognize_by(state: &NodeState, session: &Session, replies: &Replies) -> Recognition {
+    let descriptions = replies.descriptions_of(&session.config.endpoint());
+    if descriptions.is_empty() {
+        return Recognition::Unknown;
+    }
+
+    let now = state.env.now();
+    let identity = &mut state.failover.master().identity;
+    identity.descriptions = descriptions;
+    identity.recognize(session, now)
+}

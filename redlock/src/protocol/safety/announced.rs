@@ -1,0 +1,270 @@
+//! Decides whether the server at an announced address is the one that was announced.
+//!
+//! Sentinels and Cluster members announce the addresses at which they reach a master. From another
+//! machine, `127.0.0.1` or a container's address can lead to an unrelated Redis. That *stranger*
+//! would grant locks that are held on the real master.
+//!
+//! Different ids alone prove nothing. Sentinels report a restarted master's former run id for up to
+//! 10 s, and a slot map is out of date after a Cluster was recreated. A server is therefore refused
+//! only if the evidence rules these out. Without evidence, it is used.
+
+use std::time::Duration;
+
+/// A server reports its uptime as the difference of two whole seconds.
+const UPTIME_ROUNDING: Duration = Duration::from_secs(1);
+/// How long a reply of the master may take until a sentinel has processed it.
+const REPLY_DELAY: Duration = Duration::from_secs(1);
+
+/// Whether a server is the announced one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Recognition {
+    Confirmed,
+    /// An id is missing, or may be out of date.
+    Unknown,
+    /// Some evidence is against the server, so the caller should ask again. If that changes
+    /// nothing, the server is used.
+    Disputed,
+    /// The server is refused, but that may end without a change of any setting.
+    Doubtful,
+    /// The server is refused until somebody corrects the announced address.
+    Stranger,
+}
+
+impl Recognition {
+    pub(crate) fn is_refused(self) -> bool {
+        matches!(self, Self::Doubtful | Self::Stranger)
+    }
+}
+
+/// The server that this client has reached at the address that sentinels announce.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReachedMaster<'a> {
+    pub(crate) run_id: Option<&'a str>,
+    pub(crate) uptime: Duration,
+    /// Whether the server has been a replica.
+    pub(crate) was_promoted: bool,
+    /// The time since this client first reached this process at this address.
+    pub(crate) known_for: Duration,
+    /// Whether this address has led this client to the announced server before.
+    pub(crate) was_confirmed: bool,
+}
+
+/// What one sentinel has last seen at the address that it announces.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Sighting<'a> {
+    pub(crate) run_id: Option<&'a str>,
+    /// The longest time that may have passed since the sentinel read that id.
+    pub(crate) age: Duration,
+    /// Whether the address is a loopback address, and the sentinel is on another machine.
+    pub(crate) is_remote_loopback: bool,
+}
+
+impl ReachedMaster<'_> {
+    /// Judges the server by the sightings of all sentinels that have named its address. More than
+    /// half of them must object, because one sentinel may be the one that is misled.
+    pub(crate) fn recognize(&self, sightings: &[Sighting<'_>]) -> Recognition {
+        let count = |wanted| sightings.iter().filter(|sighting| self.compare(sighting) == wanted).count();
+        let proofs = count(Recognition::Stranger);
+        let objections = proofs + count(Recognition::Doubtful);
+
+        if proofs * 2 > sightings.len() {
+            return Recognition::Stranger;
+        }
+        if objections * 2 > sightings.len() {
+            return Recognition::Doubtful;
+        }
+        if count(Recognition::Confirmed) > objections {
+            return Recognition::Confirmed;
+        }
+        if objections > 0 { Recognition::Disputed } else { Recognition::Unknown }
+    }
+
+    fn compare(&self, sighting: &Sighting<'_>) -> Recognition {
+        let (Some(ours), Some(theirs)) = (self.run_id, sighting.run_id) else { return Recognition::Unknown };
+        if ours == theirs {
+            return Recognition::Confirmed;
+        }
+
+        // The sentinel has seen another process while this one was already serving. A restart
+        // cannot explain that.
+        if sighting.age.saturating_add(REPLY_DELAY) <= self.serving_for() {
+            return Recognition::Stranger;
+        }
+
+        // Only a tunnel leads from our loopback address to that of another machine.
+        if sighting.is_remote_loopback && !self.was_confirmed {
+            return Recognition::Doubtful;
+        }
+        Recognition::Unknown
+    }
+
+    /// How long this process has been serving at the address, at least.
+    fn serving_for(&self) -> Duration {
+        // A proxy may just have switched to a server that has been running for long.
+        if self.was_promoted || self.was_confirmed {
+            return self.known_for;
+        }
+
+        self.known_for.max(self.uptime.saturating_sub(UPTIME_ROUNDING))
+    }
+}
+
+/// The server that this client has reached at the address that a Cluster announces.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReachedMember<'a> {
+    pub(crate) mode: ClusterMode,
+    /// The node ids in its own slot map. Empty if it has not reported any.
+    pub(crate) ids: &'a [String],
+    /// Whether this address has led this client to the announced Cluster before.
+    pub(crate) was_confirmed: bool,
+}
+
+/// Whether a server runs as a member of a Cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClusterMode {
+    /// The server is a member of a Cluster that has all slots.
+    Enabled,
+    /// The server has said that it does not support a Cluster's commands.
+    Disabled,
+    /// The server may be a proxy, which can invent its ids. Or it lacks some slots, like a new
+    /// member that has yet to meet the others.
+    Unclear,
+}
+
+impl ReachedMember<'_> {
+    /// Judges the server by the node ids in the slot map that has `announced` it. `latest` has
+    /// those that a seed reports now, if one was asked.
+    ///
+    /// One id in common is enough. A replaced member has a new id, but knows the others, and the
+    /// wrong member of the right Cluster only redirects requests.
+    pub(crate) fn recognize(&self, announced: &[String], latest: Option<&[String]>) -> Recognition {
+        if self.mode == ClusterMode::Disabled {
+            return self.refusal();
+        }
+        if have_common_id(self.ids, announced) {
+            return Recognition::Confirmed;
+        }
+        if self.mode == ClusterMode::Unclear || self.ids.is_empty() || announced.is_empty() {
+            return Recognition::Unknown;
+        }
+
+        // The whole Cluster may have been recreated since it announced this address.
+        let Some(latest) = latest else { return Recognition::Disputed };
+        if have_common_id(self.ids, latest) {
+            return Recognition::Confirmed;
+        }
+        if have_common_id(announced, latest) { self.refusal() } else { Recognition::Unknown }
+    }
+
+    fn refusal(&self) -> Recognition {
+        // Another server may have got the address of a dead master, which a failover will replace.
+        if self.was_confirmed { Recognition::Doubtful } else { Recognition::Stranger }
+    }
+}
+
+fn have_common_id(one: &[String], other: &[String]) -> bool {
+    one.iter().any(|id| other.contains(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Recognition::{Confirmed, Disputed, Doubtful, Stranger, Unknown};
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// A server that has run for 10 s, and that the client has just reached for the first time.
+    const MASTER: ReachedMaster<'_> = ReachedMaster {
+        run_id: Some("ours"),
+        uptime: Duration::from_secs(10),
+        was_promoted: false,
+        known_for: Duration::ZERO,
+        was_confirmed: false,
+    };
+
+    const SAME: Sighting<'_> = Sighting { run_id: Some("ours"), age: SECOND, is_remote_loopback: false };
+    const UNSEEN: Sighting<'_> = Sighting { run_id: None, ..SAME };
+    const OTHER: Sighting<'_> = Sighting { run_id: Some("other"), age: Duration::from_secs(8), ..SAME };
+    /// This one may be from before the server started.
+    const STALE: Sighting<'_> = Sighting { age: Duration::from_millis(8_001), ..OTHER };
+    const REMOTE: Sighting<'_> = Sighting { is_remote_loopback: true, ..STALE };
+
+    #[test]
+    fn only_a_sighting_during_its_uptime_refutes_a_master() {
+        assert_eq!(MASTER.recognize(&[SAME]), Confirmed);
+        assert_eq!(MASTER.recognize(&[OTHER]), Stranger);
+        assert_eq!(MASTER.recognize(&[STALE]), Unknown);
+    }
+
+    #[test]
+    fn missing_run_id_refutes_nothing() {
+        assert_eq!(MASTER.recognize(&[]), Unknown);
+        assert_eq!(MASTER.recognize(&[Sighting { is_remote_loopback: true, ..UNSEEN }]), Unknown);
+        assert_eq!(ReachedMaster { run_id: None, ..MASTER }.recognize(&[OTHER]), Unknown);
+    }
+
+    #[test]
+    fn loopback_of_another_machine_needs_the_same_id_once() {
+        assert_eq!(MASTER.recognize(&[REMOTE]), Doubtful);
+        assert_eq!(MASTER.recognize(&[Sighting { is_remote_loopback: true, ..SAME }]), Confirmed);
+        assert_eq!(ReachedMaster { was_confirmed: true, ..MASTER }.recognize(&[REMOTE]), Unknown);
+    }
+
+    #[test]
+    fn server_that_may_have_taken_over_is_refuted_only_by_a_later_sighting() {
+        let promoted = ReachedMaster { was_promoted: true, ..MASTER };
+        let at_known_address = ReachedMaster { was_confirmed: true, ..MASTER };
+        let just_started = ReachedMaster { uptime: Duration::ZERO, ..MASTER };
+
+        for master in [promoted, at_known_address, just_started] {
+            assert_eq!(ReachedMaster { known_for: 8 * SECOND, ..master }.recognize(&[OTHER]), Unknown);
+            assert_eq!(ReachedMaster { known_for: 9 * SECOND, ..master }.recognize(&[OTHER]), Stranger);
+        }
+    }
+
+    #[test]
+    fn most_sentinels_must_object() {
+        for (sightings, expected) in [
+            (&[OTHER, OTHER, SAME][..], Stranger),
+            (&[OTHER, REMOTE], Doubtful),
+            (&[OTHER, REMOTE, SAME], Doubtful),
+            (&[OTHER, SAME], Disputed),
+            (&[REMOTE, UNSEEN], Disputed),
+            (&[OTHER, SAME, SAME], Confirmed),
+            (&[STALE, STALE, SAME], Confirmed),
+        ] {
+            let recognition = MASTER.recognize(sightings);
+            assert_eq!(recognition, expected, "{sightings:?}");
+            assert_eq!(recognition.is_refused(), [Stranger, Doubtful].contains(&expected));
+        }
+    }
+
+    #[test]
+    fn member_is_refused_only_outside_a_cluster_that_still_exists() {
+        use ClusterMode::{Disabled, Enabled, Unclear};
+        let ids = |text: &str| text.chars().map(String::from).collect::<Vec<_>>();
+
+        for (case, mode, own, announced, latest, expected) in [
+            ("healthy", Enabled, "ab", "ab", None, Confirmed),
+            ("replaced member", Enabled, "bc", "ab", None, Confirmed),
+            ("proxy", Unclear, "ab", "ab", None, Confirmed),
+            ("other ids of a proxy or a newcomer", Unclear, "x", "ab", Some("ab"), Unknown),
+            ("member without ids", Enabled, "", "ab", Some("ab"), Unknown),
+            ("announced without ids", Enabled, "x", "", None, Unknown),
+            ("no second reply", Enabled, "x", "ab", None, Disputed),
+            ("recreated", Enabled, "xy", "ab", Some("xy"), Confirmed),
+            ("new ids in each reply", Enabled, "x", "a", Some("b"), Unknown),
+            ("another Cluster", Enabled, "xy", "ab", Some("bc"), Stranger),
+            ("standalone", Disabled, "", "ab", None, Stranger),
+        ] {
+            let member = ReachedMember { mode, ids: &ids(own), was_confirmed: false };
+            assert_eq!(member.recognize(&ids(announced), latest.map(ids).as_deref()), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn stranger_at_a_confirmed_address_may_pass() {
+        let member = ReachedMember { mode: ClusterMode::Disabled, ids: &[], was_confirmed: true };
+        assert_eq!(member.recognize(&[], None), Doubtful);
+    }
+}

@@ -1,0 +1,181 @@
+//! Sentinels or a Cluster announce an address at which the client finds another server, and the
+//! harmless situations that look like that.
+
+use redlock_testkit::support::balancer;
+
+use super::switchover::slow_sentinels;
+use super::*;
+
+fn run_id(server: &RedisServer) -> String {
+    let info = server.command(&["INFO", "server"]).unwrap();
+    info.text().unwrap().lines().find_map(|line| line.strip_prefix("run_id:")).unwrap().to_owned()
+}
+
+fn node_id(member: &RedisServer) -> String {
+    member.command(&["CLUSTER", "MYID"]).unwrap().text().unwrap().to_owned()
+}
+
+fn sentinels(group: &RedisSentinels) -> impl Iterator<Item = &RedisServer> {
+    (0..3).map(|index| group.sentinel(index))
+}
+
+fn reports(sentinel: &RedisServer, run_id: &str) -> bool {
+    sentinel.command(&["SENTINEL", "MASTER", "mymaster"]).unwrap().texts().iter().any(|value| value == run_id)
+}
+
+/// Returns a group whose sentinels all know their master's run id, and that id.
+fn identified_group() -> (RedisSentinels, String) {
+    let group = slow_sentinels();
+    let id = run_id(group.server(0));
+    eventually("the sentinels know the id", || sentinels(&group).all(|sentinel| reports(sentinel, &id)));
+    (group, id)
+}
+
+/// Stops the sentinels from reading their master's id again.
+fn freeze_ids(group: &RedisSentinels) {
+    for sentinel in sentinels(group) {
+        sentinel.command(&["SENTINEL", "SET", "mymaster", "rename-command", "INFO", "ECHO"]).unwrap();
+    }
+}
+
+/// Lets new connections to the master's address reach `stranger`. The sentinels stay connected to
+/// the master.
+fn take_address(master: &RedisServer, stranger: &RedisServer) {
+    let port = master.port().to_string();
+    master.command(&["CONFIG", "SET", "port", "0"]).unwrap();
+    stranger.command(&["CONFIG", "SET", "port", &port]).unwrap();
+}
+
+#[track_caller]
+fn assert_names(error: &NodeError, words: [&str; 3]) {
+    assert_eq!(error.kind, NodeErrorKind::Foreign, "{error}");
+    for word in words {
+        assert!(error.detail.contains(word), "{word}: {error}");
+    }
+}
+
+#[test]
+fn stranger_at_the_sentinels_address_is_refused() {
+    let (group, master_id) = identified_group();
+    let stranger = RedisServer::start().unwrap();
+    let stranger_id = run_id(&stranger);
+    take_address(group.server(0), &stranger);
+
+    // The stranger is so young that it looks like the restarted master, until the sentinels read
+    // the id again.
+    let running = start(by_sentinels(&group));
+    let refusal = || block_on(Arc::clone(&running).probe()).err();
+    eventually("the running client refuses it", || refusal().is_some_and(|error| !error.kind.is_transient()));
+    assert!(!is_granted(&acquire(&running, "job", 1)));
+
+    for error in [refusal().unwrap(), probe(by_sentinels(&group)).unwrap_err()] {
+        assert_names(&error, [&master_id, &stranger_id, "sentinel monitor"]);
+    }
+}
+
+#[test]
+fn restarted_master_is_used_while_the_sentinels_report_its_former_id() {
+    let (group, former_id) = identified_group();
+    let running = connected(by_sentinels(&group));
+    freeze_ids(&group);
+
+    group.server(0).restart().unwrap();
+
+    acquire_eventually(&connected(by_sentinels(&group)), "new", 1);
+    acquire_eventually(&running, "running", 2);
+    assert!(sentinels(&group).all(|sentinel| reports(sentinel, &former_id)));
+}
+
+#[test]
+fn master_is_used_before_the_sentinels_have_seen_it() {
+    let group = slow_sentinels();
+    let master = RedisServer::start().unwrap();
+
+    // The sentinels have no login, and the client does.
+    add_locker(&master);
+    let id = run_id(&master);
+    master.command(&["ACL", "SETUSER", "default", "-info"]).unwrap();
+    (0..3).for_each(|index| rename(&group, index, &master));
+
+    assert!(is_granted(&acquire(&connected(by_sentinels(&group).login("locker", "pw")), "job", 1)));
+    assert!(!sentinels(&group).any(|sentinel| reports(sentinel, &id)));
+}
+
+#[test]
+fn master_is_used_if_the_sentinels_do_not_describe_it() {
+    let (group, _) = identified_group();
+    for sentinel in sentinels(&group) {
+        sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
+    }
+
+    assert!(is_granted(&acquire(&connected(by_sentinels(&group)), "job", 1)));
+}
+
+#[test]
+fn master_behind_a_proxy_is_used() {
+    let (group, id) = identified_group();
+    let port = balancer(vec![group.server(0).address()]).port().to_string();
+    for sentinel in sentinels(&group) {
+        sentinel.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
+        sentinel.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
+        eventually("the sentinel knows the id", || reports(sentinel, &id));
+    }
+
+    assert!(is_granted(&acquire(&connected(by_sentinels(&group)), "job", 1)));
+}
+
+fn announce(member: &RedisServer, port: u16) {
+    member.command(&["CONFIG", "SET", "cluster-announce-port", &port.to_string()]).unwrap();
+    eventually("the member announces that port", || {
+        member.command(&["CLUSTER", "NODES"]).unwrap().text().unwrap().contains(&format!(":{port}@"))
+    });
+}
+
+#[test]
+fn stranger_at_a_members_address_is_refused() {
+    let cluster = RedisCluster::start(1).unwrap();
+    let member = cluster.master(0);
+    let standalone = RedisServer::start().unwrap();
+    let other = RedisCluster::start(1).unwrap();
+
+    for (stranger, id) in [(&standalone, run_id(&standalone)), (other.master(0), node_id(other.master(0)))] {
+        announce(member, stranger.port());
+        let node = start(of_cluster(&cluster));
+
+        let error = block_on(Arc::clone(&node).probe()).unwrap_err();
+        assert_names(&error, [&node_id(member), &id, "cluster-announce-ip"]);
+        assert!(!is_granted(&acquire(&node, "job", 1)));
+        assert_eq!(stranger.lock_keys().unwrap(), [""; 0]);
+
+        // The same client recovers once the setting is corrected.
+        announce(member, member.port());
+        acquire_eventually(&node, &id, 1);
+    }
+}
+
+#[test]
+fn member_behind_a_proxy_is_used_even_if_it_hides_its_slots() {
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    let proxy = balancer(vec![cluster.master(0).address()]);
+    announce(cluster.master(0), proxy.port());
+    cluster.master(1).command(&["ACL", "SETUSER", "default", "-cluster|slots"]).unwrap();
+
+    let node = connected(RedisConfig::cluster([proxy.to_string()]).unwrap());
+
+    for name in names(&cluster) {
+        assert!(is_granted(&acquire(&node, &name, 1)), "{name}");
+    }
+}
+
+/// A real Cluster soon stops announcing the address of a member whose id has changed. So here, it
+/// announces the newcomer's address for a member that stays.
+#[test]
+fn new_member_is_not_refused_before_it_has_met_the_others() {
+    let cluster = RedisCluster::start(1).unwrap();
+    let other = RedisCluster::start(1).unwrap();
+    let newcomer = other.master(0);
+    newcomer.command(&["CLUSTER", "DELSLOTS", "0"]).unwrap();
+    announce(cluster.master(0), newcomer.port());
+
+    assert_eq!(probe(of_cluster(&cluster)).unwrap().instance, Some(run_id(newcomer)));
+}
