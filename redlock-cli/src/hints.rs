@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The keys that advice names, and that have neither a flag nor a variable.
-const FILE_ONLY_KEYS: [&str; 3] = ["restartGuard", "waitQueue", "certFile"];
+const FILE_ONLY_KEYS: [&str; 2] = ["restartGuard", "waitQueue"];
 
 static USES_LIST: AtomicBool = AtomicBool::new(false);
 
@@ -29,6 +29,13 @@ pub(crate) fn for_text(text: &str) -> Vec<String> {
     // Many messages have the word "quorum", so only advice to set it counts.
     if text.contains("set quorum =") {
         hints.push(needs_file("quorum"));
+    }
+
+    // In `[lock.redlock]`, this key applies only to Redis.
+    if text.contains("certFile") {
+        let other_stores =
+            "Other stores than Redis need their own table, such as [lock.etcd], with prefix = \"redlock\"";
+        hints.push(format!("{}. {other_stores}", needs_file("certFile")));
     }
 
     if text.contains("caFile") && !text.contains("REDLOCK_CA_FILE") {

@@ -38,7 +38,6 @@ pub(crate) enum Cause {
     Unmatched,
     /// The server has closed every connection right after the TLS handshake, as it does if it
     /// rejects the client's certificate.
-    #[cfg_attr(not(feature = "etcd"), allow(dead_code))]
     CertificateInDoubt,
 
     /// The server runs, but cannot serve now.

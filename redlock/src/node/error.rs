@@ -21,6 +21,8 @@ pub struct NodeError {
     /// Whether only one member of the node has failed, such as a master of a Cluster. `detail`
     /// names it.
     pub(crate) is_of_member: bool,
+    /// Whether it concerns an address that sentinels or a Cluster have announced.
+    pub(crate) is_announced: bool,
     pub(crate) cause: Cause,
 }
 
@@ -98,6 +100,7 @@ impl NodeError {
             effect,
             detail,
             is_of_member: false,
+            is_announced: false,
             cause: Cause::of_kind(kind),
         }
     }

@@ -420,6 +420,9 @@ impl FindingKind {
             Self::PoliciesDiffer { .. } => "set all of them to noeviction",
             Self::NotExamined => "check by hand that it neither forgets nor evicts locks",
             Self::Unreadable { .. } => "allow this client to read it, or check it by hand",
+            Self::Unreachable { error } if error.is_announced && has_no_connection(error.cause) => {
+                ANNOUNCED_ADVICE
+            }
             Self::Unreachable { error } => unreachable_advice(error.cause),
             Self::Unusable { error } if error.cause.doubts_scheme() => SCHEME_ADVICE,
             // The error itself says what was expected.
@@ -502,13 +505,20 @@ const SCHEME_ADVICE: &str = "the port is open, so check the server's log and the
     etcds:// and zookeepers:// use TLS, and the schemes without the last s do not. A TLS port also closes \
     new connections if the server has reached its connection limit (Redis: maxclients)";
 
+const ANNOUNCED_ADVICE: &str = "if this master is running, the sentinels or the Cluster announce an address that this \
+    client cannot reach, such as a container's: put a reachable one into `sentinel monitor` and \
+    `replica-announce-ip`, or into `cluster-announce-ip` and `cluster-announce-port`; or start it";
+
+/// Whether nothing shows that a server is running at the address.
+fn has_no_connection(cause: Cause) -> bool {
+    matches!(cause, Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::Other)
+}
+
 /// The advice for a server whose failure may pass. One that has replied, or has accepted a
 /// connection, runs already.
 pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
     match cause {
-        Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::Other => {
-            "start it, or check its address and the network"
-        }
+        _ if has_no_connection(cause) => "start it, or check its address and the network",
         Cause::Silent | Cause::Reset => {
             "check whether the server is frozen or overloaded, and check its address and the network"
         }

@@ -1,9 +1,9 @@
 //! `doctor` does not advise to start a server that runs.
 
-use redlock::testing::servers::{RedisCluster, RedisServer};
+use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Finished, Sandbox, at, configured, finish};
+use crate::support::{Finished, Sandbox, at, configured, eventually, finish, redlock};
 
 const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
@@ -95,6 +95,53 @@ fn cluster_member_without_slots_needs_no_start() {
     ran.prints("it knows no slots").prints("-> if this persists, fix the cause");
 }
 
+/// A stopped server, whose port stands for an address that only other machines can reach.
+fn unreachable_server() -> RedisServer {
+    let server = RedisServer::start().unwrap();
+    server.kill();
+    server
+}
+
+#[test]
+fn sentinels_must_announce_a_reachable_address() {
+    let (group, hidden, sandbox) = (RedisSentinels::start().unwrap(), unreachable_server(), Sandbox::new());
+    let name = RedisSentinels::MASTER_NAME;
+    let monitor = |server: &RedisServer| {
+        for sentinel in (0..3).map(|index| group.sentinel(index)) {
+            sentinel.command(&["SENTINEL", "REMOVE", name]).unwrap();
+            sentinel
+                .command(&["SENTINEL", "MONITOR", name, "127.0.0.1", &server.port().to_string(), "2"])
+                .unwrap();
+        }
+    };
+    let table = format!(
+        "[lock.redis]\naddrs = {:?}\nmasterName = {name:?}\nconnectTimeout = '20s'",
+        group.sentinel_addresses()
+    );
+    let doctor = || finish(redlock(DOCTOR).env("REDLOCK_CONFIG", sandbox.write("lock.toml", &table)));
+
+    monitor(&hidden);
+    doctor().exits(69).prints(&hidden.address()).prints("`sentinel monitor`");
+
+    monitor(group.server(0));
+    eventually("the advice works", || doctor().code == Some(0));
+}
+
+#[test]
+fn cluster_must_announce_a_reachable_address() {
+    let (cluster, hidden) = (RedisCluster::start(2).unwrap(), unreachable_server());
+    let member = cluster.master(0);
+    let announce =
+        |port: u16| member.command(&["CONFIG", "SET", "cluster-announce-port", &port.to_string()]).unwrap();
+    let doctor = || finish(at(&[member.admin_url()], &[DOCTOR, &["--cluster"]].concat()));
+
+    announce(hidden.port());
+    eventually("the address is blamed", || doctor().stdout.contains("`cluster-announce-ip`"));
+
+    announce(member.port());
+    eventually("the advice works", || doctor().code == Some(0));
+}
+
 #[test]
 fn new_directory_needs_no_start() {
     let sandbox = Sandbox::new();
@@ -119,7 +166,7 @@ fn etcd_that_verifies_clients_needs_a_certificate() {
         );
         let file = sandbox
             .write("lock.toml", &format!("{table}\ncaFile = {:?}\n{keys}", certificates.text("ca.crt")));
-        finish(crate::support::redlock(arguments).env("REDLOCK_CONFIG", file))
+        finish(redlock(arguments).env("REDLOCK_CONFIG", file))
     };
     let identity = |files: &Certificates| {
         format!("certFile = {:?}\nkeyFile = {:?}", files.text("client.crt"), files.text("client.key"))

@@ -17,6 +17,8 @@ pub(crate) struct Failure {
     pub(crate) detail: String,
     /// The part of `detail` that asks whether both sides use TLS. Usually empty.
     pub(crate) tls_question: &'static str,
+    /// Whether it concerns an address that sentinels or a Cluster have announced.
+    pub(crate) is_announced: bool,
 }
 
 impl Failure {
@@ -28,6 +30,7 @@ impl Failure {
             cause: Cause::of_kind(kind),
             detail: detail.into(),
             tls_question: "",
+            is_announced: false,
         }
     }
 
@@ -116,7 +119,8 @@ impl Failure {
     }
 
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {
-        NodeError::new(node, self.kind, self.effect, self.detail.clone()).with_cause(self.cause)
+        let error = NodeError::new(node, self.kind, self.effect, self.detail.clone());
+        NodeError { cause: self.cause, is_announced: self.is_announced, ..error }
     }
 }
 

@@ -70,6 +70,7 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
         // The sentinels did reply, so report a refused connection as coming from one member rather
         // than from the whole node.
         failure.cause = if failure.cause == Cause::Refused { Cause::MemberRefused } else { failure.cause };
+        failure.is_announced = true;
         return failure.about(&format!("master {}", config.address()));
     }
     failure
