@@ -5,11 +5,12 @@
 //! before.
 
 use std::hint::black_box;
+use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use futures::executor::block_on;
 use redlock::testing::pure;
-use redlock::{Locks, Quorum};
+use redlock::{Locks, Quorum, Step};
 
 fn core(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("core");
@@ -49,5 +50,18 @@ fn memory(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, core, memory);
+/// A step under a guard, and under a leadership, whose watchers each step wakes.
+fn steps(criterion: &mut Criterion) {
+    let Ok(locks) = block_on(Locks::builder().memory().build()) else { return };
+    let Ok(guard) = block_on(locks.lock("lock").acquire()) else { return };
+    let Ok(leadership) = block_on(locks.election("election").campaign()) else { return };
+    let longest = Duration::from_secs(1);
+
+    let mut group = criterion.benchmark_group("step");
+    group.bench_function("lock", |bencher| bencher.iter(|| guard.step(longest).map(Step::done)));
+    group.bench_function("leader", |bencher| bencher.iter(|| leadership.step(longest).map(Step::done)));
+    group.finish();
+}
+
+criterion_group!(benches, core, memory, steps);
 criterion_main!(benches);

@@ -16,4 +16,5 @@ pub mod preflight;
 pub(crate) mod process_default;
 pub(crate) mod revoke;
 pub(crate) mod semaphore;
+pub(crate) mod step;
 pub(crate) mod working;

@@ -155,6 +155,10 @@ protections! {
     takeover_delay,
     /// A lock that its holder ends early stays on the nodes for its minimum hold time.
     at_least,
+    /// A step of a holder's work starts only if the validity outlasts it.
+    step_validity,
+    /// An abandoned step delays the release for its stated time.
+    step_delay,
     /// A revocation takes a name only from the owner that it was meant for.
     revoke_seen,
     /// The keys of a revoked holder stay on the nodes until its work has stopped.

@@ -19,6 +19,7 @@ pub(crate) use safety::clocks::{ClockFault, Clocks, Moved, Trust};
 pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
+pub use safety::step::StepError;
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::caller::{Attempts, CallerKind};
 pub(crate) use waiting::failure::{AcquireVote, RoundFailure, classify_failure};

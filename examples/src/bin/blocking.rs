@@ -37,9 +37,14 @@ fn main() -> anyhow::Result<()> {
 fn work(locks: &Locks, worker: u32) -> anyhow::Result<()> {
     // Every call blocks its thread. This one waits for the lock, but not longer than 30 s.
     let guard = locks.lock("printer").wait_at_most(Duration::from_secs(30)).acquire()?;
+
+    // Nothing can cancel a thread, so it starts its work only if the lock outlasts it.
+    let step = guard.step(Duration::from_secs(2))?;
     println!("worker {worker}: begins, valid for {:.1?}", guard.remaining());
     thread::sleep(Duration::from_millis(20));
     println!("worker {worker}: ends");
+    step.done();
+
     guard.finish();
     Ok(())
 }

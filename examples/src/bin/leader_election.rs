@@ -50,8 +50,10 @@ async fn lead(name: &str, term: Term) -> anyhow::Result<()> {
             // This is optional. Work that does not stop by itself is cancelled.
             reason = term.stop_requested() => break reason,
             _ = ticks.tick() => {
+                let Ok(step) = term.step(Duration::from_secs(1)) else { continue };
                 // The leader works here. It fences reads and writes by `term.epoch()`: see
                 // `fenced_postgres`.
+                step.done();
             }
         }
     };

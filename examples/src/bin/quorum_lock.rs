@@ -1,4 +1,4 @@
-//! A lock over five independent Redis masters: acquire, check, extend, release.
+//! A lock over five independent Redis masters: acquire, work, extend, release.
 //!
 //! Three of the five must grant the lock, so two may fail.
 //!
@@ -26,14 +26,13 @@ async fn main() -> anyhow::Result<()> {
     let guard = lock.acquire().await?;
     println!("held: {}", guard.name());
 
-    // The guard renews the lock. But the nodes may be unreachable for longer than the TTL, so check
-    // the lock right before a step that needs it.
-    if !guard.is_valid() {
-        anyhow::bail!("the lock was lost before the work began");
-    }
+    // The guard renews the lock, but the nodes may become unreachable. A step starts only if the
+    // lock outlasts it even then.
+    let step = guard.step(Duration::from_secs(2))?;
     println!("valid for another {:.1?}", guard.remaining());
+    step.done();
 
-    // This makes the lock valid for a whole TTL, for a step that needs the time.
+    // This makes the lock valid for a whole TTL, for work that needs the time.
     let before = guard.valid_until();
     let after = guard.extend().await?;
     println!("extended: {}", after > before);

@@ -31,12 +31,11 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Works in many steps. If the lock is lost, this ends at one of its `await`s. So put what must be
-/// finished between two of them, or into a `Drop`.
+/// If the lock is lost, this ends at one of its `await`s. So put what must be finished between two
+/// of them, or into a `Drop`. A request that outlives its future needs `held.step`.
 async fn migrate(held: Held, nodes: &Nodes) -> u32 {
     let _cleanup = Cleanup;
     for step in 1..=STEPS {
-        // `held` shows the state of the lock. Check it right before a side effect.
         println!("step {step}, valid for another {:.1?}", held.remaining());
         tokio::time::sleep(Duration::from_millis(100)).await;
 

@@ -251,7 +251,7 @@ fn begin_transfer(stage: &Stage) -> (Arc<Network>, Instance, TcpStream) {
 }
 
 #[test]
-fn transfer_outlasts_a_hang_up_and_a_shutdown() {
+fn write_keeps_its_locks_through_a_hang_up_and_a_shutdown() {
     let stage = Stage::new();
     let second = stage.start_instance();
     let (network, first, mut caller) = begin_transfer(&stage);
@@ -272,13 +272,13 @@ fn transfer_outlasts_a_hang_up_and_a_shutdown() {
 }
 
 #[test]
-fn write_without_a_reply_leaves_the_locks_to_expire() {
+fn write_without_a_reply_keeps_its_locks() {
     let stage = Stage::new();
     let (network, instance, caller) = begin_transfer(&stage);
     network.proxy(0, 0).reset();
     let reply = std::io::read_to_string(caller).unwrap();
     assert!(reply.starts_with("HTTP/1.1 500") && reply.contains("the outcome is unknown"), "{reply}");
-    instance.stop();
+    assert_eq!(instance.transfer(2, 1, 1).0, 409);
     for key in ["redlock:account:1", "redlock:account:2"] {
         assert!(servers_with(&stage.nodes, key) >= 2, "{key}");
     }

@@ -82,17 +82,19 @@ impl Held {
         self.min_of(Hold::valid_until)
     }
 
-    /// How much of the validity is left. Zero if the lock is lost or released.
+    /// How much of the validity is left. Zero if the lock is lost or released. To start work only
+    /// if enough is left, use [`step`](Held::step).
     pub fn remaining(&self) -> Duration {
         if self.is_valid() { self.valid_until().saturating_since(self.now()) } else { Duration::ZERO }
     }
 
-    /// Whether the holder may act now. The result is exact: it comes from the clock, not from a
-    /// background task.
+    /// Whether the holder may act now. The lock may end during the work that follows, so protect a
+    /// side effect with [`step`](Held::step) instead.
     ///
-    /// The result can be outdated as soon as it is returned, because the process may be paused. If
-    /// side effects must never overlap, pass the [fencing token](Held::fencing_token) to the
-    /// protected resource with every read and write.
+    /// The result is exact: it comes from the clock, not from a background task. But it can be
+    /// outdated as soon as it is returned, because the process may be paused. If side effects must
+    /// never overlap, pass the [fencing token](Held::fencing_token) to the protected resource with
+    /// every read and write.
     pub fn is_valid(&self) -> bool {
         matches!(self.state(), LockState::Held | LockState::Suspect { .. })
     }
@@ -122,7 +124,8 @@ impl Held {
     }
 
     /// Completes when the lock is no longer held: with the reason if it was lost, with `None` if
-    /// its guard released it.
+    /// its guard released it. That is too late for work that is running, so do such work in
+    /// [steps](Held::step).
     ///
     /// It completes no later than [`Held::valid_until`], and earlier if a renewal or
     /// [`Held::extend`] learns from a majority of nodes that the lock is gone. Its timer runs on a
@@ -161,7 +164,8 @@ impl Held {
 
     /// If the lock is lost or its guard is gone, but its keys still keep others out, returns the
     /// time by which they should have expired. Returns `None` while the lock is held, and once its
-    /// keys have been released or have expired.
+    /// keys have been released or have expired. If an abandoned [step](crate::Step) delays the
+    /// release, this is the time of that release.
     ///
     /// The time is an estimate that includes the [takeover delay](crate::Lock::takeover_delay) and
     /// the store's rounding. The keys may expire earlier, and a restart or an election in etcd
@@ -208,7 +212,7 @@ impl Held {
     }
 
     /// Extends the lock now, with one round to the nodes, and returns the new end of its validity.
-    /// Renewal happens automatically; call this before a step that needs most of the TTL. It also
+    /// Renewal happens automatically; call this before work that needs most of the TTL. It also
     /// works after [`renew_at_most`](crate::Lock::renew_at_most) or a shutdown has stopped the
     /// automatic renewals.
     ///
@@ -288,8 +292,8 @@ impl fmt::Debug for Held {
 /// * [`release`](LockGuard::release) waits for the release, and returns problems as errors.
 ///
 /// Dropping a future drops its guard too, and web servers drop a handler when the client
-/// disconnects. Move the guard into a spawned task if the work must run to completion. If its
-/// outcome is unknown, call [`let_expire`](LockGuard::let_expire).
+/// disconnects. Take a [`step`](Held::step) for each side effect, which keeps the lock until its
+/// requests have landed.
 ///
 /// A loss does not release the lock, because the work may still be running. Drop a lost guard once
 /// its work has stopped. Otherwise others wait until its keys expire.
@@ -298,7 +302,8 @@ impl fmt::Debug for Held {
 /// being released if its latest renewal has failed, or after
 /// [`mark_cut_short`](LockGuard::mark_cut_short).
 ///
-/// A [work token](crate::Working) defers all three kinds of release until its work has ended.
+/// A [step](crate::Step) or a [work token](crate::Working) defers all three kinds of release until
+/// its work has ended.
 ///
 /// Bind the guard to a name: `let _ = lock.acquire().await?` drops it immediately, which releases
 /// the lock. A guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or
@@ -474,7 +479,7 @@ impl LockGuard {
     /// If the lock is handed to another waiter in this process, this returns `Ok` immediately, and
     /// the last of those holders releases it on the nodes. Likewise, if a
     /// [work token](crate::Working) exists, this returns immediately, and the last token releases
-    /// the lock.
+    /// the lock. It does not wait for a [step](crate::Step) either.
     ///
     /// Takes one round trip, at most
     /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
@@ -527,8 +532,9 @@ impl LockGuard {
         })
     }
 
-    /// Stops renewing the lock without releasing it. Use it if the work may still take effect, for
-    /// example after a request has timed out. It does not block.
+    /// Stops renewing the lock without releasing it. Use it if the work may still take effect, and
+    /// was not done in a [`step`](Held::step). An abandoned step keeps the lock by itself, even if
+    /// your future is cancelled before it could call this. It does not block.
     ///
     /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a
     /// task in this process. That is usually at least two thirds of the TTL. To get a full TTL,

@@ -225,7 +225,8 @@ impl Lock {
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a
-    /// release, because the holder died, hung or was cut off. The default is
+    /// release, because the holder died, hung or was cut off. Use it for a job that is too long for
+    /// a [`step`](Held::step). The default is
     /// [`LocksBuilder::takeover_delay`](crate::LocksBuilder::takeover_delay), or none.
     ///
     /// The delay gives the holder's in-flight work time to finish. If the protected resource can
@@ -248,7 +249,7 @@ impl Lock {
     /// Otherwise, work that returns releases the lock immediately, and so does a guard or future
     /// that you drop. A lock does not notice why a lock around it or inside it has ended. So nested
     /// work skips the delay if that other lock was revoked, or was lost before this one's renewal
-    /// was due.
+    /// was due. To cover these cases, take a [step](Held::step) on the outer lock.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }
@@ -591,9 +592,8 @@ impl Lock {
     /// [takeover delay](Lock::takeover_delay), the lock is left to expire instead.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them.
-    /// Give each a token from [`Held::working`], which keeps the lock until the token is dropped.
-    /// Before each step, a loop must also check for a stop request and for enough
-    /// [remaining](Held::remaining) time, as [`Working`](crate::Working) shows.
+    /// Nor are requests that it has sent. Do such work in [steps](Held::step), which keep the lock
+    /// until their effects have landed. Give a longer job a token from [`Held::working`].
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is not an
     /// error, even if it finds that somebody has deleted the keys since the last renewal.

@@ -308,10 +308,11 @@ impl Locks {
     ///
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no
     /// longer renewed, unless their holders call [`extend`](crate::Held::extend) or a method like
-    /// it. They stay valid until their `valid_until`, then report the loss, and their
-    /// locks expire on the nodes. A lock is never released while its guard is open, because the
-    /// holder may still be acting. A [work token](crate::Working) counts as an open guard, so
-    /// choose a timeout that outlasts its work.
+    /// it. They stay valid until their `valid_until`, then report the loss, and their locks expire
+    /// on the nodes. A lock is never released while its guard is open, because the holder may still
+    /// be acting. A [step](crate::Step) or a [work token](crate::Working) counts as an open guard,
+    /// so choose a timeout that outlasts its work. The shutdown also waits for a release that an
+    /// abandoned step delays.
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
     /// [`Election::run`](crate::Election::run) returns when their work has ended. The work's future
@@ -399,7 +400,8 @@ pub struct ShutdownReport {
     /// its keys may not have expired yet. The shutdown does not wait for such a guard.
     pub open_guards: usize,
     /// Releases that are still unconfirmed, either by a quorum or by a node that is up. They
-    /// continue in the background, and the locks expire after their TTL at the latest.
+    /// continue in the background, and the locks expire after their TTL at the latest. This
+    /// includes releases that an abandoned [step](crate::Step) still delays.
     pub unsettled: usize,
     /// Locks that were not kept for as long as their [work tokens](crate::Working) existed. Their
     /// work may overlap with the next holder's.

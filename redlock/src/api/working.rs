@@ -10,8 +10,9 @@ use crate::engine::hold::work::{Origin, Work};
 use crate::id::{Instant, LockName};
 use crate::protocol::LostReason;
 
-/// Marks work that runs under a lock, in another thread or task. Created by [`Held::working`] or
-/// [`Term::working`](crate::Term::working).
+/// Keeps a lock for a long job in another thread or task. Created by [`Held::working`] or
+/// [`Term::working`](crate::Term::working). For work that takes at most half of the TTL, use
+/// [`Held::step`], which also protects it in an outage.
 ///
 /// Dropping a future does not stop a thread or task that it has spawned. Move a token into that
 /// thread or task, and bind it to a name:
@@ -29,35 +30,9 @@ use crate::protocol::LostReason;
 /// # }
 /// ```
 ///
-/// A loop must also end when the lock's guard is gone, so it should check
-/// [`Held::is_stop_requested`] or await [`Held::stop_requested`]. **Do not loop on
-/// [`Held::is_valid`] or wait for [`Held::lost`].** The token itself keeps the lock valid, so such
-/// a loop would never end.
-///
-/// In an outage, the stop is requested only when the lock is lost, and the next holder can start at
-/// that same moment. So also check that [`Held::remaining`] is long enough for the next step. If
-/// the TTL is at least three times as long as a step, that check passes as long as renewals
-/// succeed.
-///
-/// ```no_run
-/// # fn consume_next() {}
-/// # async fn example(held: redlock::Held) -> Result<(), Box<dyn std::error::Error>> {
-/// let working = held.working().ok_or("the lock is lost")?;
-/// let longest_step = std::time::Duration::from_secs(1);
-/// let consumer = tokio::task::spawn_blocking(move || {
-///     let _working = working;
-///     while !held.is_stop_requested() {
-///         if held.remaining() <= longest_step {
-///             return Err("the lock may expire during the next step");
-///         }
-///         consume_next();
-///     }
-///     Ok(())
-/// });
-/// consumer.await??;
-/// # Ok(())
-/// # }
-/// ```
+/// A loop needs no token, because it can take a [step](Held::step) for each item. A loop that has
+/// one must not run until [`Held::is_valid`] fails or [`Held::lost`] completes, because the token
+/// itself keeps the lock valid.
 ///
 /// While a token exists:
 ///
@@ -70,10 +45,9 @@ use crate::protocol::LostReason;
 /// * If the lock is lost, its keys stay on the nodes unless they expire.
 /// * A leadership has [further rules](crate::Term::working).
 ///
-/// A token cannot prevent a loss, or interrupt a step that is running. Protect your data with the
-/// [fencing token](Held::fencing_token). If a job cannot be divided into steps, set a
+/// A token cannot prevent a loss, or interrupt its job. Set a
 /// [takeover delay](crate::Lock::takeover_delay) as long as the job, which keeps other clients out
-/// during an outage.
+/// during an outage, and protect your data with the [fencing token](Held::fencing_token).
 ///
 /// # Tokens that live too long
 /// Renewal stops only at a limit that you have set:
@@ -91,8 +65,11 @@ pub struct Working {
 }
 
 impl Held {
-    /// Returns a token that keeps the lock while work runs in another thread or task: see
-    /// [`Working`]. Returns `None` once the lock is lost or released. The work must not start in
+    /// Returns a token that keeps the lock while a long job runs in another thread or task: see
+    /// [`Working`]. For work that takes at most half of the TTL, use [`step`](Held::step), which
+    /// also protects it in an outage.
+    ///
+    /// Returns `None` once the lock is lost or released. The work must not start in
     /// that case.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     #[track_caller]
@@ -111,7 +88,7 @@ impl Held {
     /// is cancelled.
     ///
     /// Unlike [`lost`](Held::lost), this also completes while a [work token](Working) keeps the
-    /// lock. The work can then finish its current step under the lock, and drop its token.
+    /// lock. The work can then finish under the lock, and drop its token.
     ///
     /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the guard, and does not request a
     /// stop. To stop before the lock is lost when renewals are failing, also await
@@ -127,9 +104,8 @@ impl Held {
     }
 
     /// Whether the lock was lost or its guard is gone: see
-    /// [`stop_requested`](Held::stop_requested). It does not block or need a runtime, so a thread
-    /// can call it between its steps. It gives no advance notice of a loss, so also check that
-    /// [`remaining`](Held::remaining) is long enough for the next step.
+    /// [`stop_requested`](Held::stop_requested). It gives no advance notice of a loss, so a loop
+    /// should call [`step`](Held::step) instead. It does not block or need a runtime.
     pub fn is_stop_requested(&self) -> bool {
         // Check for a fork first, because a forked child must not take the mutex. Check the
         // validity last, so that a concurrent handoff is not missed: the next holder can overwrite

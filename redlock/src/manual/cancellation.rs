@@ -14,13 +14,15 @@
 //! | [`preflight`](Locks::preflight), [`look`](Locks::look), [`list`](Locks::list) | Nothing. |
 //! | [`revoke`](Locks::revoke) | The holder may or may not lose its lock. |
 //! | [`LockGuard`] | The lock is no longer held. It is released in the background, without blocking. |
+//! | [`Step`] | The lock is kept for the step's stated time, even if its guard is dropped too. |
 //! | futures and guards of an [`Election`] | See the table on its page. |
 //! | the last [`Locks`] and guard | Threads and connections end once every pending release is done or its lock has expired. |
 //!
-//! A [work token](Working) defers each of these releases until its work has ended.
+//! A [step](Step) or a [work token](Working) defers each of these releases until its work has
+//! ended.
 //!
 //! When the process exits, its background work ends too. A lock that was not released by then
 //! expires with its TTL, or on ZooKeeper with its session. To wait for releases, call
 //! [`Locks::shutdown`], or let the last drop wait ([`LocksBuilder::linger`]).
 
-use crate::{Election, Held, Lock, LockGuard, Locks, LocksBuilder, Working};
+use crate::{Election, Held, Lock, LockGuard, Locks, LocksBuilder, Step, Working};

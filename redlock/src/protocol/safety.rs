@@ -40,6 +40,9 @@
 //! | A loss never releases a delivered lease. Its holder does, unless its work was cut short with a takeover delay or may still take effect | `ending::may_release` | `takeover_delay`, `revoke_keeps_out` | `only_finished_work_releases_its_keys`, `scenarios::leader_killed`, `scenarios::revoked_while_working` |
 //! | With a takeover delay, work that ends while its latest renewal has failed counts as cut short | `ending::may_release` | | `work_that_ends_in_an_outage_counts_as_cut_short` |
 //! | The keys stay for the minimum hold time | `ending::may_release` | `at_least` | `scenarios::job_runs_twice` |
+//! | **step** | | | |
+//! | A step starts only if the validity outlasts its stated time | `step::may_start` | `step_validity` | `scenarios::cut_off_between_steps` |
+//! | An abandoned step keeps the lock for its stated time | `step::release_time`, `ending::may_release` | `step_delay` | `scenarios::late_write` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
@@ -116,6 +119,7 @@
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
 //! | `api/cancel.rs`, `api/election/runner.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
+//! | `api/step.rs`, `api/election/step.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
@@ -201,6 +205,7 @@ pub(crate) mod replacement;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
+pub(crate) mod step;
 #[cfg(test)]
 mod tests;
 pub(crate) mod validation;

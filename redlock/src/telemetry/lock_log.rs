@@ -24,15 +24,18 @@ pub(crate) enum LockEvent {
     Unconfirmed,
     /// Work tokens alone have kept a lock for a TTL.
     KeptByToken,
+    /// A step has taken longer than its holder stated.
+    SlowStep,
 }
 
 /// The name of each [`LockEvent`] in the log, in the order of the variants.
-const NAMES: [&str; 5] = [
+const NAMES: [&str; 6] = [
     "renewal fails",
     "lock is lost",
     "lock was not held",
     "release is not confirmed",
     "lock is kept by a token",
+    "step took longer than stated",
 ];
 
 /// For each kind of event, the start of its window and its count.

@@ -25,6 +25,7 @@ mod processes;
 mod readers;
 mod replies;
 mod sharing;
+mod steps;
 mod tokens;
 mod topologies;
 
@@ -210,6 +211,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         ensembles::SCENARIOS,
         elections::SCENARIOS,
         sharing::SCENARIOS,
+        steps::SCENARIOS,
         readers::SCENARIOS,
         periods::SCENARIOS,
     ];

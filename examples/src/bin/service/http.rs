@@ -10,7 +10,7 @@ use redlock::{AcquireError, Locks};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError};
 
-use crate::locked::run_to_end;
+use crate::locked::in_step;
 use crate::transfer::{LIMIT, Transfer, TransferError, key};
 
 #[derive(Clone)]
@@ -71,7 +71,7 @@ async fn open(
     let write = async move {
         service.accounts.write(&[(&account, token, balance)]).await.map_err(TransferError::of_write)
     };
-    run_to_end(vec![guard], write).await?;
+    in_step(&[guard], write).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -100,7 +100,7 @@ impl IntoResponse for TransferError {
                 (StatusCode::UNPROCESSABLE_ENTITY, format!("{self}\n")).into_response()
             }
             Self::Store(StoreError::StaleToken) => (StatusCode::CONFLICT, "try again\n").into_response(),
-            Self::Store(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            Self::Step(_) | Self::Store(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         };
 
         // Addresses of nodes are for the log only.

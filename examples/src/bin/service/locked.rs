@@ -1,38 +1,29 @@
-//! Runs locked work to its end, even if the caller hangs up.
+//! Runs a request's work as one step of its locks.
 
 use std::time::Duration;
 
-use redlock::LockGuard;
+use redlock::{LockGuard, Step};
 
 use crate::transfer::TransferError;
 
-/// The longest time for the work of one request. A shutdown must wait longer, and platforms usually
-/// allow it 30 s.
-pub(crate) const WORK_LIMIT: Duration = Duration::from_secs(20);
+/// How long a request waits for its work.
+const WORK_LIMIT: Duration = Duration::from_secs(8);
+/// The longest time until the work's last write lands. It is a third of the TTL.
+pub(crate) const STEP: Duration = Duration::from_secs(10);
 
-/// Moves the work and its guards into a task. The server drops a handler when its caller hangs up,
-/// which would release the locks while a write is on its way. `Locks::shutdown` waits for the
-/// guards, and so for the task.
-pub(crate) async fn run_to_end<T: Send + 'static>(
-    guards: Vec<LockGuard>,
-    work: impl Future<Output = Result<T, TransferError>> + Send + 'static,
+/// The server drops a handler when its caller hangs up, perhaps while a write is on its way. The
+/// steps then keep the locks until that write has landed, and so they do after a timeout.
+pub(crate) async fn in_step<T>(
+    guards: &[LockGuard],
+    work: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, TransferError> {
-    let task = tokio::spawn(async move {
-        let result = match tokio::time::timeout(WORK_LIMIT, work).await {
-            Ok(result) => result,
-            Err(timeout) => Err(TransferError::Unknown(timeout.into())),
-        };
+    let steps = guards.iter().map(|guard| guard.step(STEP)).collect::<Result<Vec<_>, _>>()?;
+    let result =
+        tokio::time::timeout(WORK_LIMIT, work).await.map_err(|late| TransferError::Unknown(late.into()))?;
 
-        for guard in guards {
-            match &result {
-                // The write may still arrive, so others must wait.
-                Err(TransferError::Unknown(_)) => guard.let_expire(),
-                // `finish` returns no error: the work is done, whether or not the release is
-                // confirmed.
-                _ => guard.finish().await,
-            }
-        }
-        result
-    });
-    task.await.map_err(|panic| TransferError::Unknown(panic.into()))?
+    // A refusal, such as a balance that is too low, is a definite result too.
+    if !matches!(result, Err(TransferError::Unknown(_))) {
+        steps.into_iter().for_each(Step::done);
+    }
+    result
 }

@@ -37,7 +37,8 @@ async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(3)?;
     // An instance that starts during an outage waits for the nodes. `/can-lock` says when it has
     // them.
-    let locks = Locks::builder().nodes(nodes.urls()).start_without_quorum().build().await?;
+    let locks =
+        Locks::builder().nodes(nodes.urls()).ttl(3 * locked::STEP).start_without_quorum().build().await?;
 
     let url = env::var("ACCOUNTS").ok().or_else(|| nodes.urls().first().cloned());
     let accounts = Accounts::connect(&url.context("there is no node")?).await?;
@@ -62,9 +63,9 @@ async fn main() -> anyhow::Result<()> {
         never = report::every_day(&locks, &accounts) => match never {},
     }
 
-    // This waits for transfers whose callers have hung up, and sends the releases that are still
+    // This waits for the steps of callers that have hung up, and sends the releases that are still
     // due.
-    let left = locks.shutdown(locked::WORK_LIMIT + Duration::from_secs(5)).await;
+    let left = locks.shutdown(locked::STEP + Duration::from_secs(5)).await;
     println!("stopped; locks that others must wait for: {}", left.open_guards + left.unsettled);
     Ok(())
 }

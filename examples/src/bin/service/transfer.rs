@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use redlock::{AcquireError, FencingToken, Lock, Locks};
+use redlock::{AcquireError, FencingToken, Lock, Locks, StepError};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError};
 
-use crate::locked::run_to_end;
+use crate::locked::in_step;
 
 /// How long a request may wait for both accounts.
 pub(crate) const LIMIT: Duration = Duration::from_secs(2);
@@ -22,6 +22,8 @@ pub(crate) struct Transfer {
 pub(crate) enum TransferError {
     #[error("the accounts cannot be locked")]
     Lock(#[from] AcquireError),
+    #[error("the locks may not last for the work")]
+    Step(#[from] StepError),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("both accounts are the same")]
@@ -60,7 +62,7 @@ impl Transfer {
         // other.
         let guards = Lock::acquire_each([from, to]).await?;
         let tokens = [fencing::token(&guards[0])?, fencing::token(&guards[1])?];
-        run_to_end(guards.into(), self.book(accounts, tokens)).await
+        in_step(&guards, self.book(accounts, tokens)).await
     }
 
     async fn book(self, accounts: Accounts, tokens: [FencingToken; 2]) -> Result<i64, TransferError> {

@@ -16,17 +16,16 @@ use tokio::time::{sleep, timeout};
 
 use super::spawned_work::{Recipe, Store};
 
-/// The value in the guide. It also fits a leader, whose default stop margin is 1.5 times as long
-/// with `SHORT_TTL`.
+/// The shortest time that a recipe states for its steps.
 const LONGEST_STEP: Duration = Duration::from_secs(1);
 /// The actual steps are short, so that one begins as late as its recipe allows.
 const ACTUAL_STEP: Duration = Duration::from_millis(20);
 
-async fn connect(url: &str, settings: &str) -> Result<Locks> {
+async fn connect(url: &str) -> Result<Locks> {
     let file = tempfile::NamedTempFile::new()?;
     let config = format!(
         "[lock.redlock]\nnodes = ['{url}']\nrestartGuard = false\nexpiration = '{SHORT_TTL:?}'\n\
-         nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'\n{settings}"
+         nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'"
     );
     fs::write(&file, config)?;
     Ok(Locks::from_toml(file.path()).await?)
@@ -34,12 +33,12 @@ async fn connect(url: &str, settings: &str) -> Result<Locks> {
 
 /// Cuts the holder off during its first step. Returns the time from the start of its last step to
 /// the next holder.
-async fn time_for_last_step(recipe: Recipe, settings: &str) -> Result<Duration> {
+async fn time_for_last_step(recipe: Recipe) -> Result<Duration> {
     let servers = RedisFleet::start(1)?;
     let server = servers.server(0);
     let network = Network::start(&[server.address()], 1)?;
     let link = network.proxy(0, 0);
-    let locks = connect(&server.url().replace(&server.address(), &link.reached_at()), settings).await?;
+    let locks = connect(&server.url().replace(&server.address(), &link.reached_at())).await?;
     let other = support::builder(&servers).build().await?;
 
     let (sender, mut steps) = mpsc::unbounded_channel();
@@ -81,7 +80,7 @@ async fn time_for_last_step(recipe: Recipe, settings: &str) -> Result<Duration> 
 #[tokio::test]
 async fn loops_start_no_step_that_could_overlap_the_next_holder() -> Result<()> {
     let recipes = [Recipe::Loop, Recipe::Leader, Recipe::Blocking];
-    let times = try_join_all(recipes.map(|recipe| time_for_last_step(recipe, ""))).await?;
+    let times = try_join_all(recipes.map(time_for_last_step)).await?;
     assert!(times.iter().all(|&time| time >= LONGEST_STEP), "{recipes:?} had {times:?}");
     Ok(())
 }
@@ -89,8 +88,9 @@ async fn loops_start_no_step_that_could_overlap_the_next_holder() -> Result<()> 
 #[tokio::test]
 #[ignore = "second tier: needs real time"]
 async fn takeover_delay_covers_a_job_that_outlasts_its_lock() -> Result<()> {
-    let job = SHORT_TTL * 3 / 2;
-    let time = time_for_last_step(Recipe::Job, &format!("takeoverDelay = '{job:?}'")).await?;
+    // The delay of the recipe.
+    let job = Duration::from_secs(20);
+    let time = time_for_last_step(Recipe::Job).await?;
     assert!(time >= job, "{time:?}");
     Ok(())
 }

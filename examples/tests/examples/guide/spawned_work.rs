@@ -16,7 +16,8 @@ use tokio::task::JoinHandle;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
-    let archive = locks.lock("archive").run(|held| async move {
+    let lock = locks.lock("archive").takeover_delay(Duration::from_secs(20)); // As long as the job.
+    let archive = lock.run(|held| async move {
         let working = held.working().context("the lock is lost")?;
         let job = tokio::task::spawn_blocking(move || {
             let _working = working; // Keeps the lock until this closure ends.
@@ -29,16 +30,13 @@ async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Sen
 }
 
 async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + 'static) -> Result<()> {
-    let longest_step = Duration::from_secs(1); // Your worst case, and at most a third of the TTL.
     let queue = locks.lock("queue").run(|held| async move {
-        let working = held.working().context("the lock is lost")?;
-        let consumer = tokio::task::spawn_blocking(move || {
-            let _working = working;
-            while !held.is_stop_requested() {
-                ensure!(held.remaining() > longest_step, "the lock may expire during the next step");
+        let consumer = tokio::task::spawn_blocking(move || -> anyhow::Result<()> {
+            loop {
+                let step = held.step(Duration::from_secs(1))?; // Fails once `run` has ended.
                 consume_next()?; // Must return in time, even if the queue is empty.
+                step.done();
             }
-            anyhow::Ok(())
         });
         consumer.await?
     });
@@ -47,16 +45,16 @@ async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + '
 }
 
 async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result<()> {
-    while !term.is_stop_requested() {
-        let working = term.working().context("the leadership has ended")?;
+    loop {
+        let step = term.step(Duration::from_secs(1))?;
         let store = store.clone();
         let job = tokio::task::spawn_blocking(move || {
-            let _working = working; // Keeps the leadership until this closure ends.
-            store.compact()
+            store.compact()?;
+            step.done();
+            anyhow::Ok(())
         });
         job.await??;
     }
-    Ok(())
 }
 
 pub(super) fn back_up<F>(
@@ -65,10 +63,10 @@ pub(super) fn back_up<F>(
     copy: impl Fn(F) -> Result<()>,
 ) -> Result<()> {
     let guard = locks.lock("backup").acquire()?;
-    let longest_step = Duration::from_secs(1); // Your worst case, and at most a third of the TTL.
     for file in files {
-        ensure!(guard.remaining() > longest_step, "the lock may expire during the next step");
+        let step = guard.step(Duration::from_secs(2))?; // The worst case, including effects that land late.
         copy(file)?;
+        step.done();
     }
     guard.finish();
     Ok(())
@@ -158,7 +156,7 @@ impl Program {
     }
 }
 
-/// Runs `check` for all recipes with a work token at the same time, each during its first step.
+/// Runs `check` for all recipes that spawn their work at the same time, each during its first step.
 async fn check_each_recipe(check: impl AsyncFn(Program, Step) -> Result<()>) -> Result<()> {
     let servers = RedisFleet::start(1)?;
     let checks = [Recipe::Job, Recipe::Loop, Recipe::Leader].map(async |recipe| {

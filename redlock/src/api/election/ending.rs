@@ -23,6 +23,8 @@ pub(crate) struct Ending {
     has_clean_up: AtomicBool,
     /// Whether the work was interrupted against its will.
     is_cut_short: AtomicBool,
+    /// Whether a step was refused because the leader must stop.
+    has_stopped_step: AtomicBool,
     /// The grace period and the time at which it ends, counted from the first request to step down.
     pub(super) grace_ends: OnceLock<(Grace, Instant)>,
 }
@@ -42,6 +44,14 @@ impl Ending {
 
     pub(super) fn is_cut_short(&self) -> bool {
         self.is_cut_short.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn record_stopped_step(&self) {
+        self.has_stopped_step.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_stopped_step(&self) -> bool {
+        self.has_stopped_step.load(Ordering::Relaxed)
     }
 
     /// How the term ended, for logs and metrics. `lost` is `None` if the lock was released.

@@ -31,7 +31,8 @@ impl Election {
     ///   behind the other candidates, without its [priority](Election::priority). The first pause
     ///   is 0.5 to 1 s, and it doubles with each error until it reaches 5 to 10 s. The pause is
     ///   reset when the work returns `Ok`, or after a term that lasted a minute. The candidate
-    ///   stays [healthy](Election::health).
+    ///   stays [healthy](Election::health). None of this applies to an error after a
+    ///   [step](Term::step) was refused with `StopRequested`.
     /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s.
     ///   The work is therefore usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
@@ -86,11 +87,10 @@ impl Election {
     /// and after the keys have expired if they were not released.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that
-    /// blocks its thread, or threads and tasks that the work has spawned. Give each of those a
-    /// token from [`Term::working`], and have loops check [`Term::stop_requested`]. Only
-    /// [`abort_on_overrun`](Election::abort_on_overrun) can stop such work after a loss. Check
-    /// [`Term::remaining`] before a side effect, and pass [`Term::epoch`] to resources that can
-    /// refuse an older one.
+    /// blocks its thread, threads and tasks that the work has spawned, or requests that it has
+    /// sent. Do such work in [steps](Term::step), and give a longer job a token from
+    /// [`Term::working`]. Only [`abort_on_overrun`](Election::abort_on_overrun) can stop it after a
+    /// loss. Pass [`Term::epoch`] to resources that can refuse an older one.
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown.
     /// While no quorum of nodes replies, it continues to campaign. It also keeps campaigning while

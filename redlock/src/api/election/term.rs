@@ -105,9 +105,8 @@ impl fmt::Display for StopReason {
 /// There is no `is_leader()`, because its result could be outdated when it is returned. Use what
 /// fits the purpose:
 ///
-/// * [`is_valid`](Term::is_valid) right before a side effect
-/// * [`remaining`](Term::remaining) to see how long a step may take
-/// * [`verify`](Term::verify) before a step that needs much of the validity
+/// * [`step`](Term::step) around each side effect
+/// * [`verify`](Term::verify) before work that needs much of the validity
 /// * [`state`](Term::state) if it matters how the leadership has ended
 /// * [`epoch`](Term::epoch) for resources that can refuse an older one
 #[derive(Clone)]
@@ -164,13 +163,14 @@ impl Term {
         self.held.valid_until()
     }
 
-    /// Whether the leader may act now; see [`Held::is_valid`]. Check it right before a side effect,
-    /// because the result can be outdated soon.
+    /// Whether the leader may act now; see [`Held::is_valid`]. The leadership may end
+    /// during the work that follows, so protect a side effect with [`step`](Term::step) instead.
     pub fn is_valid(&self) -> bool {
         self.held.is_valid()
     }
 
-    /// How much of the validity is left. Zero if the leadership was lost or resigned.
+    /// How much of the validity is left. Zero if the leadership was lost or resigned. To start
+    /// work only if enough is left, use [`step`](Term::step).
     pub fn remaining(&self) -> Duration {
         self.held.remaining()
     }
@@ -190,7 +190,10 @@ impl Term {
     }
 
     /// Completes when the leadership has ended: with the reason if it was lost, with `None` if it
-    /// was resigned or dropped. It completes no later than [`Term::valid_until`], with the caveats
+    /// was resigned or dropped. That is too late for work that is running, so do such work in
+    /// [steps](Term::step).
+    ///
+    /// It completes no later than [`Term::valid_until`], with the caveats
     /// that [`Held::lost`] describes.
     ///
     /// Cancel safe and level-triggered.
@@ -315,8 +318,11 @@ impl Term {
         self.must_stop().await
     }
 
-    /// Whether the leader must stop working: see [`stop_requested`](Term::stop_requested). It does
-    /// not block or need a runtime, so call it between the steps of a loop. Polling
+    /// Whether the leader must stop working: see [`stop_requested`](Term::stop_requested). A loop
+    /// should call [`step`](Term::step) instead, which also checks that the leadership outlasts the
+    /// work.
+    ///
+    /// This does not block or need a runtime. Polling
     /// `stop_requested` once instead can miss a request while the task has used up tokio's
     /// cooperative budget.
     pub fn is_stop_requested(&self) -> bool {
@@ -332,6 +338,11 @@ impl Term {
             return true;
         }
 
+        self.must_step_down()
+    }
+
+    /// Whether [`step_down_requested`](Self::step_down_requested) would complete.
+    pub(super) fn must_step_down(&self) -> bool {
         self.has_stalled() || self.mandate.has_ended() || *self.shutdown.borrow()
     }
 

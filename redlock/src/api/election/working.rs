@@ -7,8 +7,11 @@ use crate::Working;
 use crate::telemetry::events;
 
 impl Term {
-    /// Returns a token that keeps the leadership while work runs in another thread or task: see
-    /// [`Working`]. Returns `None` once the leadership has ended or stalled, or once the grace has
+    /// Returns a token that keeps the leadership while a long job or a clean-up runs in another
+    /// thread or task: see [`Working`]. For work that takes at most half of the TTL, use
+    /// [`step`](Term::step), which also protects it in an outage.
+    ///
+    /// Returns `None` once the leadership has ended or stalled, or once the grace has
     /// passed, even if it is the default grace. The work must not start in that case.
     ///
     /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until

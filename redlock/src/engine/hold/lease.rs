@@ -294,7 +294,7 @@ impl Lease {
         self.driver.restart_guard.as_ref()?.loss_since(self.total_losses)
     }
 
-    /// The state of the given hold, or of the current one if `hold` is `None`. It reads the clock,
+    /// The state of the given hold, or of the whole lease if `hold` is `None`. It reads the clock,
     /// so an expiry is never missed.
     fn state_of(&self, hold: Option<usize>) -> LockState {
         // Avoid the mutex in a forked child, because one of the parent's threads may have held it
@@ -304,12 +304,18 @@ impl Lease {
         }
 
         let inner = self.inner();
-        let hold = hold.unwrap_or(inner.machine.hold());
-        match inner.machine.end_of(hold, self.now()) {
+        let end = match hold {
+            Some(hold) => inner.machine.end_of(hold, self.now()),
+            None => inner.machine.end(self.now()),
+        };
+
+        match end {
             Some(End::Lost(reason)) => LockState::Lost(reason),
             Some(End::Released) => LockState::Released,
             None if inner.failed_renewal.is_none() => LockState::Held,
-            None => LockState::Suspect { until: inner.machine.valid_until(hold) },
+            None => {
+                LockState::Suspect { until: inner.machine.valid_until(hold.unwrap_or(inner.machine.hold())) }
+            }
         }
     }
 

@@ -59,7 +59,7 @@ impl Drop for Work {
             drop(lease.hand_off(&self.hold));
         }
 
-        self.hold.notify_work_ended();
+        self.hold.notify_watchers();
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) enum Ending {
 pub(crate) struct Safeguards {
     pub(crate) has_takeover_delay: bool,
     pub(crate) is_within_min_hold: bool,
+    /// Whether an abandoned step may still take effect.
+    pub(crate) is_within_step: bool,
     /// Whether the latest renewal has failed to reach a quorum.
     pub(crate) is_in_outage: bool,
 }
@@ -43,7 +45,7 @@ pub(crate) fn may_release(ending: Ending, safeguards: Safeguards) -> bool {
         // An outage also ends work in ways that look voluntary: the work obeys a request to stop,
         // one of its own locks is lost, or its task is aborted.
         Ending::Stopped if safeguards.has_takeover_delay && safeguards.is_in_outage => false,
-        Ending::Stopped | Ending::CutShort => !safeguards.is_within_min_hold,
+        Ending::Stopped | Ending::CutShort => !safeguards.is_within_min_hold && !safeguards.is_within_step,
     }
 }
 
@@ -59,6 +61,13 @@ impl LostReason {
 mod tests {
     use super::*;
 
+    const NONE: Safeguards = Safeguards {
+        has_takeover_delay: false,
+        is_within_min_hold: false,
+        is_within_step: false,
+        is_in_outage: false,
+    };
+
     #[test]
     fn only_finished_work_releases_its_keys() {
         // The columns: no safeguard, a takeover delay, a minimum hold time, and both.
@@ -73,10 +82,7 @@ mod tests {
         for (ending, expected) in table {
             let columns = [(false, false), (true, false), (false, true), (true, true)];
             let releases = columns.map(|(has_takeover_delay, is_within_min_hold)| {
-                may_release(
-                    ending,
-                    Safeguards { has_takeover_delay, is_within_min_hold, is_in_outage: false },
-                )
+                may_release(ending, Safeguards { has_takeover_delay, is_within_min_hold, ..NONE })
             });
             assert_eq!(releases, expected, "{ending:?}");
         }
@@ -86,12 +92,19 @@ mod tests {
     fn work_that_ends_in_an_outage_counts_as_cut_short() {
         for has_takeover_delay in [false, true] {
             for is_within_min_hold in [false, true] {
-                let healthy = Safeguards { has_takeover_delay, is_within_min_hold, is_in_outage: false };
+                let healthy = Safeguards { has_takeover_delay, is_within_min_hold, ..NONE };
                 let outage = Safeguards { is_in_outage: true, ..healthy };
 
                 assert_eq!(may_release(Ending::Stopped, outage), may_release(Ending::CutShort, healthy));
                 assert!(may_release(Ending::Undelivered, outage));
             }
+        }
+    }
+
+    #[test]
+    fn abandoned_step_keeps_the_keys() {
+        for ending in [Ending::Stopped, Ending::CutShort] {
+            assert!(!may_release(ending, Safeguards { is_within_step: true, ..NONE }), "{ending:?}");
         }
     }
 

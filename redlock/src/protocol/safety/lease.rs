@@ -12,11 +12,15 @@
 //!
 //! Callers in one process may use a lease in turn. Each turn is a *hold*, with its own fencing
 //! token. The acquisition reserves all these tokens up front, as a range called the *span*.
+//!
+//! An abandoned [step](super::step) can delay the release. The last hold then ends for its holder,
+//! but the lease stays `Held` and is renewed until the step's time is over.
 
 mod event;
 mod expiry;
 mod handoff;
 mod rounds;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +33,7 @@ use crate::id::{FencingToken, Instant, Ttl};
 use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
 pub(crate) use rounds::{Acquire, Extension, Length};
+use steps::Steps;
 
 /// The maximum number of handoffs of one lease.
 ///
@@ -131,6 +136,7 @@ pub(crate) struct LeaseMachine {
     renewal: Renewal,
     /// How the work of the current hold ends, as far as its holder has reported it.
     ending: Ending,
+    steps: Steps,
     /// Whether the latest extension has failed.
     is_in_outage: bool,
     /// The token of the current hold.
@@ -239,6 +245,8 @@ impl LeaseMachine {
             Event::CutShort if self.ending == Ending::Unfinished => {}
             Event::CutShort => self.ending = Ending::CutShort,
             Event::LetExpire => self.ending = Ending::Unfinished,
+            Event::AbandonStep(longest) => self.abandon_step(longest, now),
+            Event::DelayRelease => return self.delay_release(now),
             Event::Release => return self.release(now),
             Event::Drop => self.drop_guard(now),
             Event::Abandon => self.abandon(),
@@ -335,13 +343,19 @@ impl LeaseMachine {
     /// Whether the keys may go if the hold ends in this way now.
     fn may_release(&self, ending: Ending, now: Instant) -> bool {
         let ending = if self.is_delivered() { ending } else { Ending::Undelivered };
-        let safeguards = Safeguards {
+        may_release(ending, self.safeguards(now))
+    }
+
+    fn safeguards(&self, now: Instant) -> Safeguards {
+        // An outage that begins after the hold has ended did not cut its work short.
+        let has_holder = !matches!(self.steps, Steps::Delaying { .. });
+
+        Safeguards {
             has_takeover_delay: !self.terms.takeover_delay.is_zero(),
             is_within_min_hold: now < self.kept_until && self.session.protections.at_least(),
-            is_in_outage: self.is_in_outage,
-        };
-
-        may_release(ending, safeguards)
+            is_within_step: self.steps.release_at().is_some_and(|at| now < at),
+            is_in_outage: self.is_in_outage && has_holder,
+        }
     }
 
     /// Releases a lease that will never be delivered. The minimum hold time does not apply.
@@ -399,7 +413,15 @@ impl LeaseMachine {
         if was_handed_off && self.session.protections.handoff_hold() {
             return Some(End::Released);
         }
+        if matches!(self.steps, Steps::Delaying { .. }) {
+            return Some(End::Released);
+        }
 
+        self.end(now)
+    }
+
+    /// How the lease ended, or `None` while it is valid. It can outlast its last hold.
+    pub(crate) fn end(&self, now: Instant) -> Option<End> {
         if self.state == State::Released {
             return Some(End::Released);
         }
@@ -419,6 +441,9 @@ impl LeaseMachine {
             && let Some(&at_handoff) = self.former.get(hold)
         {
             return at_handoff;
+        }
+        if let Steps::Delaying { valid_until, .. } = self.steps {
+            return valid_until;
         }
 
         self.session.valid_until()

@@ -148,12 +148,14 @@ scenarios! {
     permits_of_the_dead;
     revoked_too_late [revoke_seen];
     revoked_while_working [revoke_keeps_out];
+    late_write [step_delay];
 }
 
 // In these, a step must end before a lock expires or a node times out.
 scenarios! {
     SECOND_TIER:
     paused_client;
+    cut_off_between_steps [step_validity];
     file_stopped_holder: native;
     leader_stopped;
     flush [marker_check quarantine quarantine_from_marker];

@@ -10,6 +10,7 @@ mod faults;
 mod features;
 mod fixture;
 mod manual;
+mod steps;
 mod stores;
 mod waiters;
 
@@ -53,6 +54,9 @@ const WAITING: &[Promise] = promises![
     ends::minimum_hold_outlasts_a_release,
     ends::minimum_hold_outlasts_the_process,
     ends::revoked_holder_has_time_to_stop,
+    steps::abandoned_step_delays_the_release,
+    steps::last_step_has_its_time,
+    steps::healthy_lock_allows_half_of_its_ttl,
     waiters::release_reaches_the_waiter,
     waiters::waker_runs_outside_our_mutexes,
     waiters::queue_serves_every_waiter,

@@ -87,6 +87,19 @@ pub(crate) enum Event<'a> {
         hold: usize,
         length: Duration,
     },
+    /// `step` has let a holder begin work with this stated time.
+    StepBegan {
+        hold: usize,
+        longest: Duration,
+    },
+    StepDone {
+        hold: usize,
+    },
+    /// A step is about to be dropped. Its last request can land within `longest`.
+    StepAbandoned {
+        hold: usize,
+        longest: Duration,
+    },
     /// The library has dropped unfinished work because of a loss, a lack of validity or a stall.
     CutShort {
         hold: usize,
@@ -241,6 +254,9 @@ impl Event<'_> {
             | Self::LeftToExpire { .. }
             | Self::TookToken { .. }
             | Self::Step { .. }
+            | Self::StepBegan { .. }
+            | Self::StepDone { .. }
+            | Self::StepAbandoned { .. }
             | Self::CutShort { .. }
             | Self::WorkFailed { .. }
             | Self::Promised { .. }

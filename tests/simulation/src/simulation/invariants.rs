@@ -4,6 +4,7 @@
 //! |---|---|
 //! | exclusion, as requested, tokens | A guard is for the requested lock or one of its slots. Each has one writer or only readers, and its tokens rise |
 //! | exclusive work | No rival starts during a step that `remaining()` has covered, before the work's destructor has run, or within the takeover delay of work that was cut short. Only keys that the nodes have lost or expired excuse that |
+//! | steps | No rival starts during a step's stated time, unless the nodes have lost the keys. No release or handoff comes while it runs, or within that time after it was abandoned |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
 //! | rival noticed, true rival | On one node without a quarantine, a writer is never renewed after a rival has had its lock. No lock is superseded without a rival |
@@ -18,7 +19,7 @@
 //! | backlog drains | The requests of a burst stop soon after its end |
 //! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |
 //! | true warnings | No check of the nodes blames a clock while all clocks are right, whatever the delays |
-//! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
+//! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress. So a lock is free again soon after the time of its last step |
 //! | unpolled calls | A call for one lock that is not polled keeps it for one TTL with an unread grant, and for two after a handoff |
 //! | user code | No waker or node runs under a mutex of the library |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
@@ -57,6 +58,7 @@ mod promises;
 mod queries;
 mod rivals;
 mod spare;
+mod steps;
 mod unpolled;
 mod work;
 
@@ -74,6 +76,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     vec![
         ("exclusion", Box::new(holds::exclusion)),
         ("exclusive work", work::exclusive_work()),
+        ("steps", Box::new(steps::exclusive_steps)),
         ("members", Box::new(members::quorum_of_members)),
         ("mixed list", Box::new(fleets::mixed_list)),
         ("own fleet", fleets::own_fleet()),

@@ -38,6 +38,11 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         }
         Event::TookToken { hold } => format!("{} takes a work token", holder(*hold)),
         Event::Step { hold, length } => format!("{} begins a step of {length:.1?}", holder(*hold)),
+        Event::StepBegan { hold, longest } => {
+            format!("{} takes a step of at most {longest:.1?}", holder(*hold))
+        }
+        Event::StepDone { hold } => format!("{} ends its step", holder(*hold)),
+        Event::StepAbandoned { hold, .. } => format!("{} abandons its step", holder(*hold)),
         Event::CutShort { hold } => format!("{} has its work cut short", holder(*hold)),
         Event::LeftToExpire { hold } => format!("{} lets its lock expire", holder(*hold)),
         Event::WorkFailed { hold } => format!("{} fails in its work", holder(*hold)),

@@ -29,6 +29,8 @@ const SEEDS: &[(&str, u64)] = &[
     ("await_work", 65),
     ("stop_in_time", 67),
     ("takeover_delay", 13),
+    ("step_validity", 540),
+    ("step_delay", 8),
     ("at_least", 676),
     ("revoke_seen", 13),
     ("revoke_keeps_out", 2027),

@@ -95,6 +95,9 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if matches!(seed % 17, 2 | 3 | 5 | 7 | 11) && of(seed).name == mixed::PLAN.name {
         setting.features.push(Feature::Steps);
     }
+    if matches!(seed % 23, 0 | 4 | 7 | 8 | 11 | 14) && of(seed).name == mixed::PLAN.name {
+        setting.features.push(Feature::StatedSteps);
+    }
     // No known seed has one of these remainders. A delay of three long TTLs would outlast the run.
     if matches!(seed % 13, 4 | 5 | 10) && of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl)
     {

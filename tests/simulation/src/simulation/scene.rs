@@ -255,6 +255,15 @@ impl Scene {
                 let is_revoked = hold.held.state() == LockState::Lost(LostReason::Revoked);
                 hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);
             }
+            Event::StepBegan { hold, longest } => {
+                let hold = &mut self.holds[*hold];
+                hold.steps.begin(hold.env.now() + *longest);
+            }
+            Event::StepDone { hold } => self.holds[*hold].steps.finish(),
+            Event::StepAbandoned { hold, longest } => {
+                let hold = &mut self.holds[*hold];
+                hold.steps.abandon(hold.env.now() + *longest);
+            }
             Event::WorkFailed { hold } => self.holds[*hold].has_failed = true,
             Event::TookToken { hold } => self.holds[*hold].has_token = true,
             Event::CutShort { hold } => self.holds[*hold].is_cut_short = true,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use redlock::env::Env as _;
 use redlock::node::{LockMode, Mark, RefusalReason, Reply, Stage};
 use redlock::testing::faulty::Op;
 use redlock::{LockState, LostReason, NodeSetError};
@@ -9,7 +10,7 @@ use redlock::{LockState, LostReason, NodeSetError};
 use super::call::{Action, Call, CallResult, Claim, Method};
 use super::event::{Event, Ran};
 use super::operators::{Procedure, Step};
-use super::scene::{Hold, Role, Scene};
+use super::scene::{Hold, Phase, Role, Scene};
 use super::sets::Change;
 
 const ALL: &[&str] = &[
@@ -51,6 +52,13 @@ const ALL: &[&str] = &[
     "a standby follows a failed leader",
     "left to expire",
     "a step of work",
+    "a step done",
+    "a step overruns",
+    "a step abandoned",
+    "a step abandoned after a loss",
+    "a step abandoned in two groups",
+    "a step abandoned in a shutdown",
+    "a step of a leader abandoned",
     "work cut short",
     "work cut short with a takeover delay",
     "a holder takes a work token",
@@ -217,6 +225,9 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         Event::TookToken { hold } if scene.holds[*hold].term.is_some() => "a leader takes a work token",
         Event::TookToken { .. } => "a holder takes a work token",
         Event::Step { .. } => "a step of work",
+        Event::StepDone { hold } if is_overdue(&scene.holds[*hold]) => "a step overruns",
+        Event::StepDone { .. } => "a step done",
+        Event::StepAbandoned { hold, .. } => of_abandoned_step(scene, &scene.holds[*hold]),
         Event::CutShort { hold } if scene.request_of(&scene.holds[*hold]).takeover_delay.is_zero() => {
             "work cut short"
         }
@@ -236,6 +247,20 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         Event::ShutOut => "shut out with an old node set",
         _ => return None,
     })
+}
+
+fn is_overdue(hold: &Hold) -> bool {
+    hold.steps.protected_until().is_some_and(|end| hold.env.now() > end)
+}
+
+fn of_abandoned_step(scene: &Scene, hold: &Hold) -> &'static str {
+    match hold.held.state() {
+        _ if scene.processes[hold.process].phase == Phase::Closing => "a step abandoned in a shutdown",
+        LockState::Lost(_) => "a step abandoned after a loss",
+        _ if hold.owners.len() > 1 => "a step abandoned in two groups",
+        _ if hold.term.is_some() => "a step of a leader abandoned",
+        _ => "a step abandoned",
+    }
 }
 
 fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static str> {

@@ -10,6 +10,7 @@ mod loops;
 mod periods;
 mod process;
 mod queries;
+mod steps;
 mod tokens;
 mod traffic;
 mod waiters;

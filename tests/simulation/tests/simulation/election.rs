@@ -13,5 +13,6 @@ mod heartbeats;
 mod observers;
 mod running;
 mod standbys;
+mod steps;
 mod stop_requests;
 mod working;

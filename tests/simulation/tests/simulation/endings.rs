@@ -5,6 +5,7 @@
 //! the same for the command.
 
 mod holders;
+mod steps;
 mod work;
 
 use std::time::Duration;

@@ -147,6 +147,11 @@ fn work_in_steps_keeps_all_invariants() {
 }
 
 #[test]
+fn stated_steps_keep_all_invariants() {
+    assert_seeds_pass_and_reach(&["StatedSteps"], "a step abandoned");
+}
+
+#[test]
 fn work_that_is_cut_short_keeps_all_invariants() {
     // Few seeds cancel work that has a takeover delay, so begin with one that does.
     let seeds = [45].into_iter().chain(simulation::seeds_with("mixed", &["TakeoverDelay", "Elect"]));

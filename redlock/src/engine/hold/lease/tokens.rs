@@ -122,8 +122,4 @@ impl Hold {
     pub(crate) async fn work_ended(&self) {
         self.lease.until_true(|| !self.has_work()).await;
     }
-
-    pub(crate) fn notify_work_ended(&self) {
-        self.lease.changed.notify_waiters();
-    }
 }

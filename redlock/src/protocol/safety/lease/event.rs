@@ -1,5 +1,7 @@
 //! The input and the output of a step.
 
+use std::time::Duration;
+
 use super::Terms;
 use crate::id::{FencingToken, Instant};
 use crate::protocol::LostReason;
@@ -51,6 +53,11 @@ pub(crate) enum Event {
     CutShort,
     /// The keys must stay until they expire. The hold lasts until its guard ends.
     LetExpire,
+    /// A step of the work, with this stated time, was dropped before it was done.
+    AbandonStep(Duration),
+    /// The guard and the work tokens are gone. If an abandoned step still needs the lock, the hold
+    /// ends but the lease continues.
+    DelayRelease,
     /// The guard is released, and its caller waits for the replies.
     Release,
     /// The guard is dropped.
@@ -77,6 +84,8 @@ pub(crate) enum Outcome {
     /// In response to `Begin`, `RestartTimes` or `RaiseToken`: the caller must extend the lease on
     /// the nodes before it continues.
     NeedsExtension,
+    /// `DelayRelease`: the lease must be kept until this time, and then be dropped.
+    Delayed(Instant),
     /// `Conclude`: the result of the round, or `None` while it is open.
     Concluded(Option<Conclusion>),
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{End, LeaseMachine};
+use super::{End, LeaseMachine, Steps};
 use crate::id::Instant;
 use crate::protocol::{DriftFactor, LostReason};
 
@@ -21,8 +21,8 @@ impl LeaseMachine {
         after_ttl.max(after_validity)
     }
 
-    /// If a hold has ended and its keys were left on the nodes, the time by which they normally
-    /// expire. `granularity` is the unit in which the store counts TTLs.
+    /// If a hold has ended and its keys were left on the nodes, the time by which they are
+    /// released or normally expire. `granularity` is the unit in which the store counts TTLs.
     ///
     /// This only orders callers and fills reports. Safety does not depend on it, because a store
     /// can keep a key for longer.
@@ -38,7 +38,12 @@ impl LeaseMachine {
             return None;
         }
 
-        let units = match self.end_of(hold, now)? {
+        let Some(end) = self.end(now) else {
+            let Steps::Delaying { release_at, .. } = self.steps else { return None };
+            return Some(release_at);
+        };
+
+        let units = match end {
             // No quorum has the keys, so they keep nobody out.
             End::Lost(LostReason::Missing | LostReason::Superseded) => return None,
             // Tombstones have replaced the keys, and a release does not remove those.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Ending, LeaseMachine, Outcome, Renewal, State, Terms};
+use super::{Ending, LeaseMachine, Outcome, Renewal, State, Steps, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest, VoteEvent};
@@ -78,6 +78,7 @@ impl LeaseMachine {
             kept_until: now,
             renewal: Renewal::Unlimited,
             ending: Ending::Stopped,
+            steps: Steps::Done,
             is_in_outage: false,
             token: None,
             top: None,

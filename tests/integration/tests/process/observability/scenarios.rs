@@ -88,6 +88,7 @@ scenarios! {
     holds {
         #[ignore = "second tier: needs real time"]
         renewal_fails_for_a_while,
+        step_takes_too_long,
         keys_are_lost,
         many_locks_fail_in_few_lines,
         somebody_else_has_it,

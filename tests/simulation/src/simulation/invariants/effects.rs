@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use redlock::env::Env as _;
 use redlock::testing::faulty::Op;
 use redlock::testing::mutex_around_user_code;
-use redlock::{OwnerToken, ShutdownReport};
+use redlock::{Instant, OwnerToken, ShutdownReport};
 
 use super::{Verdict, forbid};
 use crate::simulation::call::{Action, Call, CallResult};
 use crate::simulation::event::{Asked, Event};
 use crate::simulation::health::{Link, MAX_ROUND_TRIP};
 use crate::simulation::journal;
-use crate::simulation::scene::{Lease, Phase, Role, Scene};
+use crate::simulation::scene::{Hold, Lease, Phase, Role, Scene};
 
 /// The time for a release in the background, which may wait for the reply to an acquire first.
 const RELEASE_TIME: Duration = MAX_ROUND_TRIP.saturating_mul(3);
@@ -27,7 +28,7 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
 
     let recently = scene.now.saturating_sub(RELEASE_TIME);
     for (node, owner, lease) in scene.stored_leases() {
-        let is_held = lease.hold.is_some_and(|hold| scene.holds[hold].let_go.is_none_or(|at| at >= recently));
+        let is_held = lease.hold.is_some_and(|hold| was_needed_since(&scene.holds[hold], recently));
         if is_held || !could_release(scene, node, lease) || is_kept(scene, lease) {
             continue;
         }
@@ -40,6 +41,12 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 
     Ok(())
+}
+
+/// Whether the holder, or a step that it has abandoned, has needed the lock since then.
+fn was_needed_since(hold: &Hold, recently: Instant) -> bool {
+    hold.let_go.is_none_or(|at| at >= recently)
+        || hold.steps.release_at.is_some_and(|at| hold.env.now() <= at + RELEASE_TIME)
 }
 
 /// Whether no fault has kept the client from releasing its lease on this node.
@@ -155,7 +162,8 @@ fn check_report(scene: &Scene, number: usize, report: &ShutdownReport) -> Verdic
         scene.open_holds().filter(|(_, hold)| hold.process == call.process && hold.held.is_valid()).count();
     forbid(report.open_guards < guards, || format!("call {number}: {report:?}, with {guards} guards"))?;
 
-    let had_tokens = scene.holds.iter().any(|hold| hold.process == call.process && hold.has_token);
+    let had_tokens =
+        scene.holds.iter().any(|hold| hold.process == call.process && (hold.has_token || hold.steps.has_any));
     forbid(report.unprotected_work > 0 && !had_tokens, || {
         format!("call {number}: {report:?}, without tokens")
     })?;

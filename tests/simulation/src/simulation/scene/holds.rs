@@ -74,6 +74,7 @@ pub(crate) struct Hold {
     pub(crate) has_failed: bool,
     /// Whether its work has a token, and cannot be cancelled.
     pub(crate) has_token: bool,
+    pub(crate) steps: Steps,
     pub(crate) held: Held,
     pub(crate) term: Option<Term>,
     /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move
@@ -81,6 +82,43 @@ pub(crate) struct Hold {
     pub(crate) heartbeat_due: Option<Instant>,
     /// The holder's clock.
     pub(crate) env: Arc<ClientEnv>,
+}
+
+/// The steps of a hold, which has at most one at a time. All times are by the holder's clock.
+#[derive(Debug, Default)]
+pub(crate) struct Steps {
+    pub(crate) has_any: bool,
+    /// The end of the stated time of the step that is running.
+    running_until: Option<Instant>,
+    /// The latest end of the stated time of an abandoned step, counted from its start.
+    promised_until: Option<Instant>,
+    /// The same, counted from the time at which it was abandoned.
+    pub(crate) release_at: Option<Instant>,
+}
+
+impl Steps {
+    pub(super) fn begin(&mut self, end: Instant) {
+        self.has_any = true;
+        self.running_until = Some(end);
+    }
+
+    pub(super) fn finish(&mut self) {
+        self.running_until = None;
+    }
+
+    pub(super) fn abandon(&mut self, release_at: Instant) {
+        self.promised_until = self.promised_until.max(self.running_until.take());
+        self.release_at = self.release_at.max(Some(release_at));
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.running_until.is_some()
+    }
+
+    /// The time before which not even an outage may let a rival in.
+    pub(crate) fn protected_until(&self) -> Option<Instant> {
+        self.running_until.max(self.promised_until)
+    }
 }
 
 impl Hold {
@@ -162,6 +200,7 @@ impl Scene {
             has_ended_in_outage: false,
             has_failed: false,
             has_token: false,
+            steps: Steps::default(),
             heartbeat_due: None,
             held,
             term,

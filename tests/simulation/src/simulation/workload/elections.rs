@@ -116,7 +116,7 @@ impl Process {
         caller.end(&CallResult::Ok);
         let work = self.begin_work(leadership.term(), &holder, timeout);
         if let Either::Left((StopReason::Stalled, _)) =
-            select(pin!(leadership.stop_requested()), pin!(self.lead(&work))).await
+            select(pin!(leadership.stop_requested()), pin!(self.lead(&work, &holder))).await
         {
             // The work stays stuck, perhaps beyond its validity. In between it tries to save its
             // term.
@@ -159,9 +159,9 @@ impl Process {
             *latest.lock().unwrap() = Some(work.clone());
             self.cancellable(caller, holder.number(), reserve, async move {
                 if world.below(3) == 0 {
-                    self.lead(&work).await;
+                    self.lead(&work, &holder).await;
                 } else if let Either::Left(_) =
-                    select(pin!(term.stop_requested()), pin!(self.lead(&work))).await
+                    select(pin!(term.stop_requested()), pin!(self.lead(&work, &holder))).await
                 {
                     self.rest(world.millis(world.dice().one_of(&[1, 20, 200, 1_000]))).await;
                 }
@@ -212,7 +212,7 @@ impl Process {
                     self.stall_repeatedly(&work).await;
                 }
 
-                self.lead(&work).await;
+                self.lead(&work, &holder).await;
                 match world.below(6) {
                     0 => pending().await,
                     1 => Ok(()),
@@ -267,15 +267,15 @@ impl Process {
     }
 
     /// The work of a leader, with heartbeats that sometimes come too late.
-    async fn lead(&self, work: &Work) {
-        let Some(timeout) = work.timeout else { return self.serve(&work.term).await };
+    async fn lead(&self, work: &Work, holder: &Holder) {
+        let Some(timeout) = work.timeout else { return self.serve(&work.term, holder).await };
         let heartbeats = async {
             loop {
                 self.rest(if self.world.below(8) == 0 { 2 * timeout } else { timeout / 2 }).await;
                 self.heartbeat(work);
             }
         };
-        select(pin!(self.serve(&work.term)), pin!(heartbeats)).await;
+        select(pin!(self.serve(&work.term, holder)), pin!(heartbeats)).await;
     }
 
     /// Sends every heartbeat too late, and never returns. So the work is cut short, but its
@@ -288,8 +288,12 @@ impl Process {
         }
     }
 
-    async fn serve(&self, term: &Term) {
+    async fn serve(&self, term: &Term, holder: &Holder) {
         let time = self.draw_hold_time();
+        if self.world.sometimes(Feature::StatedSteps, 2) {
+            return self.work_in_stated_steps(std::slice::from_ref(holder), time).await;
+        }
+
         if self.world.below(3) == 0 {
             drop(term.proclaim(format!("at {}", self.world.below(1_000))).await);
             self.rest(time / 2).await;

@@ -116,6 +116,8 @@ pub(crate) enum Feature {
     WorkTokens,
     /// Work runs in steps that the remaining validity covers, and that no loss interrupts.
     Steps,
+    /// Work calls `step`. Some steps overrun, are abandoned, or outlive their guards.
+    StatedSteps,
 }
 
 impl Feature {

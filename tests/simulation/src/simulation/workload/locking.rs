@@ -151,6 +151,13 @@ impl Process {
             return self.work_with_tokens(holders, tokens).await;
         }
 
+        if self.world.sometimes(Feature::StatedSteps, 4)
+            && let Some(steps) = self.begin_spawned_steps(&holders)
+        {
+            release.await;
+            return self.finish_spawned_steps(holders, steps).await;
+        }
+
         drop(holders);
         release.await;
     }
@@ -258,6 +265,9 @@ impl Process {
             time = time.max(holders[0].held().remaining());
         }
 
+        if self.world.sometimes(Feature::StatedSteps, 2) {
+            return self.work_in_stated_steps(holders, time).await;
+        }
         if self.world.sometimes(Feature::Steps, 2) {
             return self.work_in_steps(holders, time).await;
         }

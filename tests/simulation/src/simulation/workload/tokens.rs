@@ -58,7 +58,9 @@ impl Process {
     /// Works under tokens alone. No loss stops it.
     pub(super) async fn work_with_tokens(&self, holders: Vec<Holder>, tokens: Vec<Working>) {
         let time = self.draw_hold_time();
-        if self.world.sometimes(Feature::Steps, 2) {
+        if self.world.sometimes(Feature::StatedSteps, 2) {
+            self.work_in_stated_steps(&holders, time).await;
+        } else if self.world.sometimes(Feature::Steps, 2) {
             self.work_in_steps(&holders, time).await;
         } else {
             self.rest(time).await;

@@ -21,6 +21,8 @@ enum Failure {
     Error,
     /// The same, while a thread keeps a work token for longer than the pause after an error.
     ErrorBesideThread,
+    /// The same in the middle of a step, which delays the release.
+    ErrorInStep,
     /// The work returns an error after a renewal has failed.
     ErrorInOutage,
     /// The work misses its heartbeat.
@@ -29,8 +31,14 @@ enum Failure {
     Revocation,
 }
 
-const FAILURES: [Failure; 5] =
-    [Failure::Error, Failure::ErrorBesideThread, Failure::ErrorInOutage, Failure::Stall, Failure::Revocation];
+const FAILURES: [Failure; 6] = [
+    Failure::Error,
+    Failure::ErrorBesideThread,
+    Failure::ErrorInStep,
+    Failure::ErrorInOutage,
+    Failure::Stall,
+    Failure::Revocation,
+];
 
 #[test]
 fn standby_leads_after_a_failed_leader() {
@@ -171,6 +179,7 @@ async fn fail(process: Process, term: Term, failure: Failure) -> WorkResult {
                 drop(working);
             }));
         }
+        Failure::ErrorInStep => drop(term.step(TTL / 2).unwrap()),
         Failure::ErrorInOutage => {
             process.links.iter().for_each(|link| link.set_for(Op::Extend, Fault::refuse()));
             assert!(term.verify().await.is_err());

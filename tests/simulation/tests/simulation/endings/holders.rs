@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{AbortHandle, BoxFuture, Either, abortable};
 use redlock::testing::held_of;
-use redlock::{Election, Held, Leadership, LockGuard, Permit, blocking};
+use redlock::{Election, Held, Leadership, LockGuard, Permit, Step, StepError, blocking};
 
 use super::work::{Outcome, Probe, Work};
 use super::{NAME, TTL};
@@ -80,6 +80,17 @@ impl Guard {
             Self::BlockingLock(guard) => guard.held(),
             Self::BlockingPermit(permit) => permit.held(),
             Self::BlockingLeadership(leadership) => held_of(leadership),
+        }
+    }
+
+    fn step(&self, longest: Duration) -> Result<Step, StepError> {
+        match self {
+            Self::Lock(guard) => guard.step(longest),
+            Self::Permit(permit) => permit.step(longest),
+            Self::Leadership(leadership) => leadership.step(longest),
+            Self::BlockingLock(guard) => guard.step(longest),
+            Self::BlockingPermit(permit) => permit.step(longest),
+            Self::BlockingLeadership(leadership) => leadership.step(longest),
         }
     }
 
@@ -164,6 +175,14 @@ impl<'a> Holder<'a> {
             }
             Some(Control::Caller(_, Guard::BlockingLeadership(leadership))) => leadership.is_stop_requested(),
             _ => self.held.is_stop_requested(),
+        }
+    }
+
+    /// Takes a step as a holder of this kind would.
+    pub(super) fn step(&self, longest: Duration) -> Result<Step, StepError> {
+        match &self.control {
+            Some(Control::Caller(_, guard)) => guard.step(longest),
+            _ => self.held.step(longest),
         }
     }
 

@@ -282,6 +282,21 @@ fn outage_of_one_group_delays_the_next_holder_in_both() {
 }
 
 #[test]
+fn abandoned_step_keeps_both_groups() {
+    let world = World::new(2);
+    let groups = changing_groups(&client_of(&world, 0), &client_of(&world, 1));
+    let guard = world.within(SECOND, groups.lock("a").acquire()).unwrap();
+
+    drop(guard.step(SECOND));
+    world.within(MS, guard.release()).unwrap();
+
+    world.sim.advance(990 * MS);
+    assert_eq!(world.holders("a"), 2);
+    world.sim.advance(50 * MS);
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
 fn minimum_hold_time_counts_from_delivery() {
     let world = World::new(3);
     let (locks, other) = (world.client().locks, world.client().locks);

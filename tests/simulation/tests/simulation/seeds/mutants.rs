@@ -39,6 +39,8 @@ missed! {
     mixed ["Elect", "Partition"]: await_work 100 stop_in_time 200;
     mixed ["TakeoverDelay", "Crash"]: takeover_delay 200;
     mixed ["HoldAtLeast"]: at_least 100;
+    mixed ["StatedSteps", "Partition"]: step_validity 300;
+    mixed ["StatedSteps"]: step_delay 20;
     mixed ["Revoke"]: revoke_seen 500;
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000;
     mixed ["Alias"]: distinct_servers 100;

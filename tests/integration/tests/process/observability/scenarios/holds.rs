@@ -183,3 +183,21 @@ pub(super) fn many_locks_fail_in_few_lines(stage: &Stage) {
         ) > 0
     );
 }
+
+/// Only the step that overruns is reported, with the place at which it began.
+pub(super) fn step_takes_too_long(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let name = stage.name("slow-step");
+    let guard = block_on(locks.lock(&name).acquire()).unwrap();
+    guard.step(guard.ttl().get() / 2).unwrap().done();
+
+    let step = guard.step(Duration::from_millis(1)).unwrap();
+    let place = format!("{}:{}", file!(), line!() - 1);
+    std::thread::sleep(Duration::from_millis(2));
+    step.done();
+
+    let warning = stage.only("step took longer than stated", "lock", &name);
+    assert_eq!(warning.field("taken_at").rsplit_once(':').unwrap().0, place);
+    assert_eq!(warning.field("longest"), "1ms");
+}

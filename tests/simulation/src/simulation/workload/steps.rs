@@ -1,0 +1,132 @@
+//! Work that calls `step`. Its steps end, overrun, are abandoned, and outlive their guards.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::StepError;
+
+use super::Process;
+use super::caller::Holder;
+use crate::simulation::event::Event;
+use crate::simulation::faults::Trouble;
+use crate::simulation::ledger::Ledger;
+
+/// A longer step would block a name for most of a run.
+const MAX_STEP: Duration = Duration::from_millis(500);
+
+/// A step that reports its end to the ledger.
+pub(super) struct Step {
+    ledger: Arc<Ledger>,
+    hold: usize,
+    longest: Duration,
+    /// `None` once it is done.
+    step: Option<redlock::Step>,
+}
+
+impl Step {
+    fn done(mut self) {
+        self.ledger.tell(&Event::StepDone { hold: self.hold });
+        self.step.take().into_iter().for_each(redlock::Step::done);
+    }
+}
+
+impl Drop for Step {
+    fn drop(&mut self) {
+        if self.step.is_some() {
+            self.ledger.tell(&Event::StepAbandoned { hold: self.hold, longest: self.longest });
+        }
+    }
+}
+
+impl Process {
+    /// Works for about `time`, unless a step is refused or abandoned. No loss interrupts a step.
+    pub(super) async fn work_in_stated_steps(&self, holders: &[Holder], time: Duration) {
+        // The faults of a run rarely outlast a loop's lock, so some loops bring their own outage.
+        let ttl = holders[0].held().ttl().get();
+        let may_cut = self.world.setting.suffers(Trouble::Partition) && ttl <= 2 * MAX_STEP;
+        let is_cut_off = may_cut && self.world.below(4) == 0;
+        let end = self.locks.env().now() + if is_cut_off { time.max(2 * ttl) } else { time };
+
+        loop {
+            // The run's own script mends all links from time to time.
+            if is_cut_off && !self.world.is_calm() {
+                self.world.see(self.client, &[]);
+            }
+
+            let steps = match self.begin_steps(holders) {
+                Ok(steps) => steps,
+                Err(StepError::Expiring) if self.world.dice().coin() => {
+                    self.rest(Duration::from_millis(20)).await;
+                    continue;
+                }
+                Err(_) => return,
+            };
+
+            let is_done = self.run_step(&steps).await;
+            if !is_done {
+                return;
+            }
+
+            steps.into_iter().for_each(Step::done);
+            if self.locks.env().now() >= end {
+                return;
+            }
+        }
+    }
+
+    /// Begins a step that will outlive its guards, as one in a spawned thread does.
+    pub(super) fn begin_spawned_steps(&self, holders: &[Holder]) -> Option<Vec<Step>> {
+        let steps = self.begin_steps(holders).ok()?;
+        for holder in holders {
+            self.world.ledger.tell(&Event::TookToken { hold: holder.number() });
+        }
+        Some(steps)
+    }
+
+    /// Ends a step whose guards are gone.
+    pub(super) async fn finish_spawned_steps(&self, holders: Vec<Holder>, steps: Vec<Step>) {
+        let is_done = self.run_step(&steps).await;
+
+        if let Ok(_) | Err(StepError::Expiring) = self.begin_steps(&holders) {
+            self.world.ledger.violate("steps", format!("client {} may go on without a guard", self.client));
+        }
+
+        drop(holders);
+        if is_done {
+            steps.into_iter().for_each(Step::done);
+        }
+    }
+
+    /// Begins one step on each of the locks.
+    fn begin_steps(&self, holders: &[Holder]) -> Result<Vec<Step>, StepError> {
+        let ttl = holders[0].held().ttl().get();
+        let longest = (ttl / self.world.dice().one_of(&[2, 3, 10])).min(MAX_STEP);
+
+        let mut steps = Vec::new();
+        for holder in holders {
+            let hold = holder.number();
+            let term = self.world.ledger.now().scene.holds[hold].term.clone();
+            let step = match term {
+                Some(term) => term.step(longest)?,
+                None => holder.held().step(longest)?,
+            };
+
+            self.world.ledger.tell(&Event::StepBegan { hold, longest });
+            steps.push(Step { ledger: Arc::clone(&self.world.ledger), hold, longest, step: Some(step) });
+        }
+        Ok(steps)
+    }
+
+    /// Does the work of a step. Returns false if it gives up, with a request that may land later.
+    async fn run_step(&self, steps: &[Step]) -> bool {
+        let longest = steps[0].longest;
+        let time = match self.world.below(8) {
+            0 => 2 * longest,
+            1 | 2 => longest,
+            _ => longest / self.world.dice().one_of(&[2, 10]),
+        };
+
+        self.rest(time).await;
+        self.world.below(8) > 0
+    }
+}

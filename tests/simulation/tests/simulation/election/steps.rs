@@ -1,0 +1,108 @@
+//! A leader's steps end with its term, and an abandoned one raises no false alarm.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use redlock::{Health, StepError, Term};
+
+use super::fixture::{NAME, Process, TTL};
+use crate::world::{MS, SECOND, World};
+
+const LONGEST: Duration = Duration::from_secs(2);
+
+#[test]
+fn every_request_to_step_down_refuses_a_step() {
+    let requests: [fn(&World, &Process); 4] = [
+        |_, process| process.election.retire(),
+        |_, process| process.election.set_eligible(false),
+        |world, process| {
+            assert_eq!(world.within(SECOND, process.locks.shutdown(Duration::ZERO)).open_guards, 1)
+        },
+        |world, _| world.sim.advance(SECOND + MS),
+    ];
+
+    for request in requests {
+        let world = World::new(3);
+        let process = world.process_with(|locks| locks, |election| election.heartbeat_timeout(SECOND));
+        let leadership = world.campaign(&process);
+        leadership.step(MS).unwrap().done();
+
+        request(&world, &process);
+        assert_eq!(leadership.step(MS).unwrap_err(), StepError::StopRequested);
+    }
+}
+
+#[test]
+fn refusal_within_the_stop_margin_clears() {
+    let world = World::new(3);
+    let process = world.process_with(|locks| locks, |election| election.stop_margin(TTL / 2));
+    let leadership = world.campaign(&process);
+
+    process.cut_off();
+    world.within(TTL, leadership.stop_requested());
+    assert_eq!(leadership.step(MS).unwrap_err(), StepError::Expiring);
+
+    process.reconnect();
+    world.sim.advance(SECOND);
+    leadership.step(MS).unwrap().done();
+}
+
+#[test]
+fn error_after_a_request_to_stop_causes_no_backoff() {
+    let world = World::new(3);
+    let election = world.process().election;
+
+    let mut starts = Vec::new();
+    let running = election.keep_running(|term| {
+        starts.push(world.sim.now());
+        election.set_eligible(false);
+        election.set_eligible(true);
+        if starts.len() == 2 {
+            election.retire();
+        }
+        std::future::ready(term.step(MS).map(drop))
+    });
+
+    world.within(TTL, running).unwrap();
+    assert!(starts[1].saturating_since(starts[0]) < 200 * MS, "{starts:?}");
+}
+
+async fn hang_in_a_step(term: Term) -> Result<(), StepError> {
+    let _step = term.step(LONGEST)?;
+    pending().await
+}
+
+#[test]
+fn abandoned_step_is_neither_a_stall_nor_an_overrun() {
+    for is_outage in [false, true] {
+        let world = World::new(3);
+        let has_overrun = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&has_overrun);
+        let process = world.process_with(
+            |locks| locks,
+            |election| election.grace(10 * MS).on_overrun(move |_| flag.store(true, Ordering::Relaxed)),
+        );
+        drop(process.env.run(process.election.keep_running(hang_in_a_step)));
+        world.sim.advance(100 * MS);
+
+        if is_outage {
+            process.cut_off();
+            world.sim.advance(TTL - 300 * MS);
+        }
+        process.election.retire();
+        world.sim.advance(20 * MS);
+        assert_eq!(world.holders(NAME), 3);
+
+        let locks = process.locks.clone();
+        let shutdown = process.env.run(async move { locks.shutdown(TTL).await });
+        for _ in 0..40 {
+            assert_eq!(process.election.health(), Health::Standby);
+            world.sim.advance(TTL / 20);
+        }
+
+        assert_eq!(world.within(MS, shutdown).unwrap().unprotected_work, 0);
+        assert!(!has_overrun.load(Ordering::Relaxed));
+    }
+}
