@@ -138,6 +138,7 @@ fn password_that_is_read_as_a_path_is_not_shown() {
 
         let output = format!("{}{}", ran.stdout, ran.stderr);
         assert!(output.contains("localhost:***@127.0.0.1:2181/app") && output.contains("%2F"), "{ran}");
+        assert!(output.contains("has an `@` after a slash"), "{ran}");
         assert!(!output.contains("hunter2") && !output.contains(&format!(":{closed_port}")), "{ran}");
     }
 }

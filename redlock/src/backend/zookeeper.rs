@@ -49,18 +49,13 @@ use crate::compact::boxed;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Code, Durability, EnsembleNode, Examination, ExtendRequest,
-    Identity, Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
+    Abilities, AcquireRequest, ClockReading, Durability, EnsembleNode, Examination, ExtendRequest, Identity,
+    Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
     PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
 };
 use crate::protections::Protections;
-use crate::telemetry::events;
 use change::{LockRequest, RequestKind};
 use state::ZooKeeperState;
-
-const MASKED_FINDING: &str = "the URL has an `@` after a slash. The text from that slash on is used as its \
-    path, but is not shown, because it may be a password";
-const MASKED_ADVICE: &str = "write a slash in a password as %2F, or an `@` in a path as %40";
 
 /// One ZooKeeper ensemble as a node. Version 3.5 or later.
 ///
@@ -202,15 +197,6 @@ impl ZooKeeperNode {
         if let Some(files) = &config.access.tls {
             tls::check(files, &config.members)?;
         }
-        if config.is_masked() {
-            events::preflight_warning(
-                &config.address(),
-                Code::AmbiguousUrl.name(),
-                MASKED_FINDING,
-                MASKED_ADVICE,
-            );
-        }
-
         let dialer = Dialer::new(&config.access, TlsProfile::default(), &env)?;
         let shared = Arc::new(ZooKeeperState::new(config, dialer, protections));
         let tasks = [

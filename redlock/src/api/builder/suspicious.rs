@@ -58,7 +58,26 @@ fn find(node: &NodeConfig) -> Vec<CodedKind> {
         };
         found.extend(damaged(setting, text).or(of_setting));
     }
+
+    #[cfg(feature = "zookeeper")]
+    found.extend(ambiguous_url(node));
     found
+}
+
+#[cfg(feature = "zookeeper")]
+fn ambiguous_url(node: &NodeConfig) -> Option<CodedKind> {
+    let NodeConfig::ZooKeeper(config) = node else { return None };
+    if !config.is_masked() {
+        return None;
+    }
+
+    let what = format!(
+        "the URL of {} has an `@` after a slash. The text from that slash on is used as its path, but is not \
+         shown, because it may be a password",
+        config.address()
+    );
+    let advice = "write a slash in a password as %2F, or an `@` in a path as %40";
+    Some(Code::AmbiguousUrl.warning(what).with_advice(advice))
 }
 
 /// The host names in a node's address.

@@ -174,7 +174,8 @@ impl ZooKeeperConfig {
     /// Parses `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for
     /// TLS. The user and password must be percent-encoded. All znodes are stored below the path.
     /// Write an `@` in the path as `%40`. Otherwise the text before it may be a password with a
-    /// slash, so the node logs a warning and hides that text in its [address](Self::address).
+    /// slash, so a client logs a warning, and hides that text in the node's
+    /// [address](Self::address).
     ///
     /// # Errors
     /// [`ZooKeeperConfigError`]; it never includes the URL's contents.
@@ -287,7 +288,7 @@ impl ZooKeeperConfig {
 
     /// Whether the members and the path may be parts of a password, so that no message may name
     /// them.
-    pub(super) fn is_masked(&self) -> bool {
+    pub(crate) fn is_masked(&self) -> bool {
         self.masked_address.is_some()
     }
 

@@ -122,7 +122,7 @@ fn count_early_replies(server: &RedisServer, traffic: Traffic) -> usize {
     let initial_size = size();
 
     let mut connections: Vec<_> = (0..CONNECTIONS).map(|_| Connection::open(server)).collect();
-    let mut sent = 0;
+    let mut sent = 0_usize;
     let mut received = 0;
     let mut early = 0;
     let mut last_reply = Instant::now();
@@ -134,7 +134,7 @@ fn count_early_replies(server: &RedisServer, traffic: Traffic) -> usize {
             for connection in &mut connections[..CONNECTIONS / 4] {
                 connection.stream.write_all(INCR).unwrap();
                 sent += 1;
-                if traffic == Traffic::Large && sent % LARGE_INTERVAL == 0 {
+                if traffic == Traffic::Large && sent.is_multiple_of(LARGE_INTERVAL) {
                     connection.stream.write_all(LARGE_QUERY).unwrap();
                 }
             }
