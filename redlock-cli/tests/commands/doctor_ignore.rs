@@ -1,9 +1,10 @@
 //! The codes of findings, and `doctor --ignore`.
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::support::balancer;
 use serde_json::Value;
 
-use crate::support::{Finished, at, client, finish, fleet, on, redlock};
+use crate::support::{Finished, at, client, configured, finish, fleet, on, redlock};
 
 /// The warnings of one Redis without persistence.
 const ACCEPT_ALL: [&str; 4] = ["--ignore", "single-server", "--ignore", "restart-loses-locks"];
@@ -74,6 +75,20 @@ fn error_that_stops_clients_cannot_be_ignored() {
 
     set("maxmemory", "1gb");
     doctor(&fleet, &options).exits(1).prints("Not fit for locks");
+}
+
+#[test]
+fn failed_node_does_not_make_an_unfit_one_ignorable() {
+    let fleet = RedisFleet::start(4).unwrap();
+    let mixed = balancer(vec![fleet.server(0).address(), fleet.server(1).address()]);
+    let urls = [format!("redis://{mixed}"), fleet.server(2).url(), fleet.server(3).url()];
+    fleet.server(3).kill();
+
+    let options = ["doctor", "--fail-on", "error", "--ignore", "several-stores,unreachable"];
+    finish(configured(&urls, "restartGuard = false", &options))
+        .prints("[several-stores]")
+        .prints("Locks can be acquired")
+        .exits(1);
 }
 
 #[test]

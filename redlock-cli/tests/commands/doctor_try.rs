@@ -106,6 +106,7 @@ fn failing_renewal_of_a_reader_is_an_error() {
     let (server, proxy) = with_prelude(RedisServer::start().unwrap(), prelude);
     assert_failed(&[proxy.url()], "shared locks").prints("no renewal");
     doctor(&[proxy.url()], &["--fail-on", "error"]).exits(1);
+    doctor(&[proxy.url()], &["--fail-on", "error", "--ignore", "shared-lock-fails"]).exits(0);
     assert_eq!(server.lock_keys().unwrap(), [""; 0]);
 }
 
@@ -120,6 +121,7 @@ fn failing_renewal_is_an_error() {
     let (_server, proxy) = with_prelude(RedisServer::start().unwrap(), prelude);
     assert_failed(&[proxy.url()], "renewal").prints("no renewal");
     doctor(&[proxy.url()], &["--fail-on", "error"]).exits(1);
+    doctor(&[proxy.url()], &["--fail-on", "error", "--ignore", "renewal-fails"]).exits(1);
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! The last line of the report, which says whether locks work.
 
 use redlock::Readiness;
-use redlock::preflight::{Report, Severity};
+use redlock::preflight::{Finding, Report, Severity};
 
 use super::attempt::{self, Attempt};
-use super::space;
+use super::{codes, space};
 use crate::readiness;
 use crate::terminal::Tone;
 
@@ -17,9 +17,18 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
+    pub(super) fn of(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> Self {
+        let mut verdict = Self::most_urgent(report, readiness, attempt);
+
+        // The statement names only one problem, which may hide these.
+        let is_unfit = report.findings().iter().any(|finding| endangers_locks(finding, readiness));
+        verdict.locks_work &= !is_unfit && !space::is_reported(report);
+        verdict
+    }
+
     /// The most urgent statement: first about the nodes, then about the trial, and then about
     /// lesser findings.
-    pub(super) fn of(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> Self {
+    fn most_urgent(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> Self {
         const NOT_FIT: &str = "Not fit for locks: see the errors.";
 
         let worst = report.worst();
@@ -72,4 +81,12 @@ impl Verdict {
     fn broken(text: impl Into<String>) -> Self {
         Self { tone: Tone::Bad, text: text.into(), locks_work: false }
     }
+}
+
+/// Whether the finding is an error that clients do not avoid, because its node still votes. Users
+/// can do without shared locks.
+fn endangers_locks(finding: &Finding, readiness: &Readiness) -> bool {
+    let is_left_out =
+        readiness.obstacles.iter().any(|obstacle| finding.node.as_ref() == Some(&obstacle.node));
+    finding.severity() == Severity::Error && !is_left_out && finding.code() != codes::SHARED_LOCK_FAILS
 }
