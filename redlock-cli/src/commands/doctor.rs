@@ -166,7 +166,7 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         // The report has these warnings as findings.
         variables::skip_warning();
-        let (builder, logged) = warnings::keep_findings_of(|| self.source.builder());
+        let (builder, mut logged) = warnings::keep_findings_of(|| self.source.builder());
         let builder = builder?;
         let (mut report, mut readiness) = examine(&builder, self.json).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
@@ -183,7 +183,7 @@ impl Args {
         for Ignored { what, advice, severity } in variables::ignored() {
             report.add(codes::finding(codes::UNUSED_SETTING, severity, None, what, Some(advice)));
         }
-        for note in notes(logged, &report) {
+        for note in notes(&logged.findings, &report) {
             report.add(note);
         }
 
@@ -197,6 +197,7 @@ impl Args {
             output::line(format_args!("{json:#}"));
         } else {
             print_text(&report, &self.ignore, &verdict, attempt.as_ref());
+            logged.mark_shown();
         }
 
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
@@ -213,14 +214,14 @@ impl Args {
 
 /// The library's logged warnings about the configuration, unless the report has their causes. They
 /// are notes, because the settings may be intended, and must not fail a scheduled check.
-fn notes(logged: Vec<Logged>, report: &Report) -> Vec<Finding> {
+fn notes(logged: &[Logged], report: &Report) -> Vec<Finding> {
     let mut notes = Vec::new();
     for Logged { code, what, advice } in logged {
-        let code = Finding::CODES.iter().copied().find(|known| *known == code).unwrap_or(codes::OTHER);
+        let code = Finding::CODES.iter().copied().find(|known| known == code).unwrap_or(codes::OTHER);
         if code == codes::LOOK_ALIKE_CHARACTER && report.findings().iter().any(|found| found.code() == code) {
             continue;
         }
-        notes.push(codes::finding(code, Severity::Note, None, what, Some(&advice)));
+        notes.push(codes::finding(code, Severity::Note, None, what.clone(), Some(advice)));
     }
     notes
 }

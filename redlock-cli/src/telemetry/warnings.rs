@@ -88,16 +88,41 @@ pub(crate) struct Logged {
     pub(crate) advice: String,
 }
 
+impl Logged {
+    fn show(&self) {
+        log::warn(format_args!("warning: {}; {}", self.what, self.advice));
+    }
+}
+
+/// Findings that are held back for a report. Dropping it shows them on stderr, so that neither an
+/// early error nor a script that reads only the JSON hides them.
+pub(crate) struct Kept {
+    pub(crate) findings: Vec<Logged>,
+}
+
+impl Kept {
+    /// Notes that the user has seen the findings in a report.
+    pub(crate) fn mark_shown(&mut self) {
+        self.findings.clear();
+    }
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        self.findings.iter().for_each(Logged::show);
+    }
+}
+
 thread_local! {
     /// The findings that [`keep_findings_of`] has collected. `None` outside of that call.
     static KEPT: RefCell<Option<Vec<Logged>>> = const { RefCell::new(None) };
 }
 
 /// Runs `step`, and returns the findings that [`show_findings_of`] would have shown meanwhile.
-pub(crate) fn keep_findings_of<T>(step: impl FnOnce() -> T) -> (T, Vec<Logged>) {
+pub(crate) fn keep_findings_of<T>(step: impl FnOnce() -> T) -> (T, Kept) {
     KEPT.set(Some(Vec::new()));
     let result = step();
-    (result, KEPT.take().unwrap_or_default())
+    (result, Kept { findings: KEPT.take().unwrap_or_default() })
 }
 
 struct FindingLayer;
@@ -112,9 +137,10 @@ impl<S: Subscriber> Layer<S> for FindingLayer {
             return;
         }
 
+        let finding = Logged { code, what, advice };
         KEPT.with_borrow_mut(|kept| match kept {
-            Some(kept) => kept.push(Logged { code, what, advice }),
-            None => log::warn(format_args!("warning: {what}; {advice}")),
+            Some(kept) => kept.push(finding),
+            None => finding.show(),
         });
     }
 }

@@ -274,14 +274,40 @@ fn directory_that_needs_a_shell_gets_a_warning_and_keeps_its_meaning() {
 
 #[test]
 fn prefix_with_a_last_separator_gets_a_warning() {
+    let durable = RedisServer::options().arg("--appendonly", "yes").arg("--appendfsync", "always");
+    let fleet = RedisFleet::start_with(3, &durable).unwrap();
+    drop(client(&fleet.urls()).init_blocking().unwrap());
+
     for (prefix, warning) in
         [("app:lock:", "gives the keys \"app:lock::NAME\""), ("lock_", "set an empty prefix")]
     {
         let sandbox = Sandbox::new();
-        let file = sandbox.write("lock.toml", &config(&[sandbox.nodes()], &format!("prefix = '{prefix}'")));
+        let file = sandbox.write("lock.toml", &config(&fleet.admin_urls(), &format!("prefix = '{prefix}'")));
 
         assert_only_warned(&file, warning, "suspicious-location");
     }
+}
+
+#[test]
+fn last_separator_is_harmless_in_a_directory() {
+    let sandbox = Sandbox::new();
+
+    let ran = finish(configured(&[sandbox.nodes()], "prefix = 'app-'", &["run", "a", "true"])).exits(0);
+
+    assert_eq!(ran.stderr, "");
+}
+
+#[test]
+fn doctor_warns_on_stderr_without_a_text_report() {
+    const WARNING: &str = "contains a variable that was not expanded";
+    let sandbox = Sandbox::new();
+    let run = |arguments: &[&str]| {
+        finish(configured(&[sandbox.nodes()], "prefix = '${APP}'\nmaxExpiration = '30s'", arguments))
+    };
+    run(&["run", "a", "true"]).exits(0);
+
+    run(&["doctor", "--json"]).exits(0).prints(WARNING).reports(WARNING);
+    run(&["doctor", "--ttl", "1h"]).reports("above maxExpiration").reports(WARNING);
 }
 
 #[test]

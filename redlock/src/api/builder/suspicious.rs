@@ -53,7 +53,7 @@ fn find(node: &NodeConfig) -> Vec<CodedKind> {
     for (setting, text) in node.location() {
         let of_setting = match setting {
             "directory" => unexpanded_path(text),
-            _ if joins_with_colon(node) => trailing_separator(text),
+            _ if may_share_keys(node) => trailing_separator(text),
             _ => None,
         };
         found.extend(damaged(setting, text).or(of_setting));
@@ -135,9 +135,12 @@ fn unexpanded_path(path: &str) -> Option<CodedKind> {
     Some(Code::SuspiciousLocation.warning(what).with_advice(advice))
 }
 
-/// Whether the node's keys are `PREFIX:NAME`. On ZooKeeper, the prefix is a path instead.
-fn joins_with_colon(node: &NodeConfig) -> bool {
+/// Whether the node has keys of the form `PREFIX:NAME` that another library could use too. On
+/// ZooKeeper the prefix is a path, and no other library reads the files of a directory.
+fn may_share_keys(node: &NodeConfig) -> bool {
     match node {
+        #[cfg(feature = "file")]
+        NodeConfig::File(_) => false,
         #[cfg(feature = "zookeeper")]
         NodeConfig::ZooKeeper(_) => false,
         _ => true,
