@@ -64,11 +64,12 @@ impl Held {
     ///
     /// * **State the worst case,** including effects that land after a timeout. It may be at most
     ///   half of the TTL. With a third or less, a brief outage rarely refuses a step.
-    /// * **A step cannot interrupt work.** Work that overruns, or a process that is paused, can still
-    ///   overlap with the next holder, so use [fencing tokens](Held::fencing_token) too.
+    /// * **A step cannot interrupt work.** Work that overruns, or a process that is paused, can
+    ///   still overlap with the next holder, so use [fencing tokens](Held::fencing_token) too.
     /// * **Take the step before you take an item from a queue,** or a refusal loses the item.
     /// * **A longer job needs [`working`](Held::working) and a
-    ///   [takeover delay](crate::Lock::takeover_delay).** A short step around it does not protect it.
+    ///   [takeover delay](crate::Lock::takeover_delay).** A short step around it does not protect
+    ///   it.
     /// * **Each lock needs its own step,** also after [`acquire_all`](crate::Lock::acquire_all).
     ///
     /// # Errors
@@ -93,7 +94,8 @@ impl Held {
         stop_margin: Duration,
         must_step_down: &dyn Fn() -> bool,
     ) -> Result<Step, StepError> {
-        // Take the token first, so that the lock cannot be released between the checks and the work.
+        // Take the token first, so that the lock cannot be released between the checks and the
+        // work.
         let working = self.working();
 
         let began = self.now();
