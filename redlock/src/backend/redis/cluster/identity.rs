@@ -23,6 +23,10 @@ use crate::protocol::safety::announced::{ClusterMode, ReachedMember, Recognition
 const UNKNOWN_ADVICE: &str = "allow +cluster|slots on every member, or make sure that the announced addresses \
     lead to the members from every client";
 
+/// The most ranges in a slot map that each master is asked for. Each range repeats the names of its
+/// members, so a fragmented map can exceed the size limit of a reply.
+const MAX_RANGES: usize = 256;
+
 /// Checks the servers at one master's address.
 pub(super) struct MemberIdentity {
     /// The Cluster owns its masters, so they must not own it in turn.
@@ -37,10 +41,14 @@ impl MemberIdentity {
 }
 
 impl MemberCheck for MemberIdentity {
+    fn needs_slots(&self) -> bool {
+        self.cluster.upgrade().is_some_and(|cluster| cluster.known_members().range_count() <= MAX_RANGES)
+    }
+
     fn verify<'a>(
         &'a self,
         session: &'a Session,
-        slots: Result<Resp3Frame, Failure>,
+        slots: Option<Result<Resp3Frame, Failure>>,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let Some(cluster) = self.cluster.upgrade() else {
@@ -49,13 +57,15 @@ impl MemberCheck for MemberIdentity {
             let address = session.config.endpoint();
             let announced = cluster.known_members();
 
-            let slots = slots.and_then(|frame| Slots::read(&frame, &address));
+            let server = &session.server;
+            let slots = slots.map(|reply| Slots::read(&reply?, &address));
             let mode = match &slots {
-                Err(failure) if failure.cause == Cause::NoCluster => ClusterMode::Disabled,
-                Ok(slots) if session.server.is_member && slots.is_complete() => ClusterMode::Enabled,
+                Some(Err(failure)) if failure.cause == Cause::NoCluster => ClusterMode::Disabled,
+                Some(Ok(slots)) if server.is_member && slots.is_complete() => ClusterMode::Enabled,
+                None if !server.is_member && server.missing_id().is_none() => ClusterMode::Disabled,
                 _ => ClusterMode::Unclear,
             };
-            let own = slots.map(|slots| slots.members).unwrap_or_default();
+            let own = slots.and_then(Result::ok).map(|slots| slots.members).unwrap_or_default();
             let member = ReachedMember { mode, ids: own.ids(), was_confirmed: self.is_confirmed() };
 
             let mut recognition = member.recognize(announced.ids(), None);

@@ -47,6 +47,10 @@ impl Members {
         self.slots.push(slots);
     }
 
+    pub(super) fn range_count(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Whether some slot has a master in both sets. This is not the case for the separate parts of
     /// a Cluster that is still being created.
     pub(super) fn shares_slot_with(&self, other: &Self) -> bool {

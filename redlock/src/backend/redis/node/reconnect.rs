@@ -108,7 +108,8 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
         // This query joins the first round trip.
         let read_slots =
             || state.dialer.step("CLUSTER SLOTS", guard.connection.command("CLUSTER", vec!["SLOTS".into()]));
-        let slots = OptionFuture::from(state.member_check.is_some().then(read_slots));
+        let needs_slots = state.member_check.as_ref().is_some_and(|check| check.needs_slots());
+        let slots = OptionFuture::from(needs_slots.then(read_slots));
         try_join(set_up(state, config, &guard.connection, login), slots.map(Ok)).await
     };
     let (session, slots) =
@@ -116,7 +117,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     verify_process(state, &session).await?;
 
     sentinel::verify_master(state, &session).await?;
-    if let (Some(check), Some(slots)) = (&state.member_check, slots) {
+    if let Some(check) = &state.member_check {
         check.verify(&session, slots).await?;
     }
 

@@ -15,9 +15,8 @@ use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::{NodeState, Session};
-use crate::backend::redis::transport::connection::Peer;
 use crate::id::Instant;
-use crate::node::{Code, CodedKind, NodeErrorKind};
+use crate::node::{Code, CodedKind, NodeErrorKind, is_this_machine};
 use crate::protocol::safety::announced::{ReachedMaster, Recognition, Sighting};
 
 /// The bounds of the pause before an unconfirmed server is checked again. Sentinels read their
@@ -36,16 +35,16 @@ pub(super) struct Description {
     /// The age of that id when the sentinel replied.
     age: Duration,
     asked_at: Instant,
-    /// The sentinel's own addresses.
-    addresses: Vec<SocketAddr>,
+    /// Whether the sentinel announces a loopback address, and is on another machine.
+    is_remote_loopback: bool,
 }
 
 impl Description {
-    /// Parses the reply of a sentinel that names `master`.
+    /// Parses the reply of the sentinel at `addresses`, which names `master`.
     pub(super) fn parse(
         frame: &Resp3Frame,
         master: &Endpoint,
-        addresses: Vec<SocketAddr>,
+        addresses: &[SocketAddr],
         asked_at: Instant,
     ) -> Option<Self> {
         let fields = reply::texts(frame)?;
@@ -55,16 +54,25 @@ impl Description {
         let is_of_master = endpoint(value("ip"), value("port")).as_ref() == Some(master);
         let run_id = value("runid").filter(|id| is_of_master && !id.is_empty()).map(str::to_owned);
 
+        // Only the announced host counts. On the master's own machine, its name can resolve to a
+        // loopback address too.
+        let is_remote_loopback = is_this_machine(&master.host)
+            && addresses.iter().all(|address| is_of_another_machine(address.ip()));
+
         let age = value("info-refresh").and_then(|age| age.parse().ok());
-        Some(Self { run_id, age: age.map_or(Duration::MAX, Duration::from_millis), asked_at, addresses })
+        Some(Self {
+            run_id,
+            age: age.map_or(Duration::MAX, Duration::from_millis),
+            asked_at,
+            is_remote_loopback,
+        })
     }
 
-    fn sighting(&self, is_loopback: bool, now: Instant) -> Sighting<'_> {
-        let is_remote = || self.addresses.iter().all(|address| is_of_another_machine(address.ip()));
+    fn sighting(&self, now: Instant) -> Sighting<'_> {
         Sighting {
             run_id: self.run_id.as_deref(),
             age: self.age.saturating_add(now.saturating_since(self.asked_at)),
-            is_remote_loopback: is_loopback && is_remote(),
+            is_remote_loopback: self.is_remote_loopback,
         }
     }
 }
@@ -99,13 +107,10 @@ impl MasterIdentity {
             known_for: now.saturating_since(*first_reached),
             was_confirmed: self.confirmed.is_some(),
         };
-        let is_loopback = matches!(session.connection.peer, Peer::Tcp(peer) if peer.ip().is_loopback());
         let sightings: Vec<_> = self
             .descriptions
             .iter()
-            .map(|described| {
-                described.as_ref().map(|described| described.sighting(is_loopback, now)).unwrap_or_default()
-            })
+            .map(|described| described.as_ref().map(|described| described.sighting(now)).unwrap_or_default())
             .collect();
 
         let recognition = master.recognize(&sightings);
@@ -218,4 +223,30 @@ fn recognize_by(state: &NodeState, session: &Session, replies: &Replies) -> Reco
     let identity = &mut state.failover.master().identity;
     identity.descriptions = descriptions;
     identity.recognize(session, now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::common::fixture::START;
+
+    #[test]
+    fn only_an_announced_loopback_address_is_suspicious() {
+        // Nothing is sent to this address. It counts as ours if the kernel lets us bind any
+        // address.
+        let remote = SocketAddr::from(([192, 0, 2, 1], 26_379));
+        let local = SocketAddr::from(([127, 0, 0, 1], 26_379));
+        let frame = Resp3Frame::Array { data: Vec::new(), attributes: None };
+
+        for (host, sentinel, expected) in [
+            ("127.0.0.1", remote, is_of_another_machine(remote.ip())),
+            ("localhost", remote, is_of_another_machine(remote.ip())),
+            ("127.0.0.1", local, false),
+            ("db1", remote, false),
+        ] {
+            let master = Endpoint { host: host.to_owned(), port: 6379 };
+            let description = Description::parse(&frame, &master, &[sentinel], START).unwrap();
+            assert_eq!(description.sighting(START).is_remote_loopback, expected, "{host} from {sentinel}");
+        }
+    }
 }

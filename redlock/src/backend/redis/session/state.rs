@@ -56,11 +56,15 @@ pub(crate) struct NodeState {
 
 /// Checks that the address of a Cluster's master leads to a member of that Cluster.
 pub(crate) trait MemberCheck: Send + Sync {
-    /// Fails if the server of a new session is a stranger. `slots` is its reply to `CLUSTER SLOTS`.
+    /// Whether a new connection should send `CLUSTER SLOTS`.
+    fn needs_slots(&self) -> bool;
+
+    /// Fails if the server of a new session is a stranger. `slots` is its reply to that command, if
+    /// it was sent.
     fn verify<'a>(
         &'a self,
         session: &'a Session,
-        slots: Result<Resp3Frame, Failure>,
+        slots: Option<Result<Resp3Frame, Failure>>,
     ) -> BoxFuture<'a, Result<(), Failure>>;
 
     /// Whether any server at this address has proved to be a member.

@@ -167,6 +167,37 @@ fn member_behind_a_proxy_is_used_even_if_it_hides_its_slots() {
     }
 }
 
+/// Such a map can have megabytes, which is more than a vote's connection accepts.
+#[test]
+fn fragmented_slot_map_is_not_read_from_each_master() {
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    let (seed, other) = (cluster.master(0), cluster.master(1));
+    let id = node_id(other);
+    for slot in (0..400).step_by(2) {
+        for member in [other, seed] {
+            member.command(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", &id]).unwrap();
+        }
+    }
+    let names = names(&cluster);
+    let config = || RedisConfig::cluster([seed.address().to_string()]).unwrap();
+    other.command(&["CONFIG", "RESETSTAT"]).unwrap();
+
+    let node = connected(config());
+    for name in &names {
+        assert!(is_granted(&acquire(&node, name, 1)), "{name}");
+    }
+    let commands = other.command(&["INFO", "commandstats"]).unwrap();
+    assert!(!commands.text().unwrap().contains("cmdstat_cluster"), "{commands:?}");
+
+    // A server outside any Cluster is refused even so.
+    let standalone = RedisServer::start().unwrap();
+    announce(seed, standalone.port());
+    assert_names(
+        &probe(config()).unwrap_err(),
+        [&node_id(seed), &run_id(&standalone), "cluster-announce-ip"],
+    );
+}
+
 /// A real Cluster soon stops announcing the address of a member whose id has changed. So here, it
 /// announces the newcomer's address for a member that stays.
 #[test]
