@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use redlock::{
-    AcquireError, CampaignError, Election, Health, Instant, Leadership, LockName, Locks, ReleaseError, Term,
+    AcquireError, CampaignError, Election, Health, Leadership, LockName, Locks, ReleaseError, Term,
 };
 use tokio::time::{sleep, timeout};
 
@@ -87,9 +87,10 @@ pub(crate) struct Args {
     /// [default: from the configuration, or 0]
     ///
     /// Requests that the command has already sent can finish in this time. It also applies if
-    /// --check fails, if redlock or the command is killed, as by the OOM killer, and if the command
-    /// ends while renewals are failing. Otherwise a leader whose command exits, or that is asked to
-    /// stop, is replaced immediately. The TTL and the delay together must not exceed maxExpiration.
+    /// --check fails, if redlock or the command gets SIGKILL, as from the OOM killer, and if the
+    /// command ends while renewals are failing. Otherwise a leader whose command exits, or that is
+    /// asked to stop, is replaced immediately. The TTL and the delay together must not exceed
+    /// maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     #[command(flatten)]
@@ -250,7 +251,7 @@ impl Args {
                     if term.kept_until().is_some() {
                         reporter.set(State::Standby);
                         front.report_standby();
-                        front.unless_interrupted(|| keys_gone(&term)).await?;
+                        front.unless_interrupted(|| term.keys_gone()).await?;
                     }
                 }
                 Err(error) if is_temporary(&error) => {}
@@ -321,9 +322,12 @@ impl Args {
         }
 
         let next = self.next_step(&outcome, &resigned, reporter.is_stalled());
-        let is_exit_requested = outcome.reason == EndReason::FrontDied || outcome.was_stop_requested;
-        if next.is_break() && !is_exit_requested && !locks.has_wait_queue() {
-            delay_exit(&leadership, front).await;
+        let could_win_again = !locks.has_wait_queue() && leadership.kept_until().is_some();
+        if next.is_break() && outcome.is_broken() && could_win_again {
+            // A liveness probe would end the wait of a process that reports a failed check.
+            let failure = reporter.replace(State::Standby);
+            supervise::delay_exit(Lease::Term(&leadership), front).await;
+            reporter.set(failure);
         }
         Ok(next)
     }
@@ -391,27 +395,6 @@ impl Args {
 
         ControlFlow::Break(outcome.exit_code.into())
     }
-}
-
-/// Completes when the keys of a term that has ended no longer keep the other candidates out.
-async fn keys_gone(term: &Term) {
-    if let Some(expiry) = term.kept_until() {
-        sleep(expiry.saturating_since(Instant::now())).await;
-    }
-}
-
-/// Keeps this process alive until the keys of its term are gone. A supervisor's pause before the
-/// restart would otherwise pass while they still exist, and without a wait queue the new process
-/// could then win ahead of a healthy standby.
-async fn delay_exit(term: &Term, front: &mut FrontLink) {
-    let Some(expiry) = term.kept_until() else { return };
-    let time = expiry.saturating_since(Instant::now());
-    front.info(format!(
-        "exiting in {time:.1?}, when the leadership has expired, so that a standby can take over"
-    ));
-
-    // A signal only ends the wait. The exit code still reports how the command has ended.
-    let _ = front.unless_interrupted(|| keys_gone(term)).await;
 }
 
 /// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short

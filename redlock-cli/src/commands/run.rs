@@ -127,7 +127,7 @@ pub(crate) struct Args {
     /// [default: from the configuration, or 0]
     ///
     /// Requests that the command has already sent can finish in this time. It also applies if
-    /// redlock or the command is killed, as by the OOM killer, and if the command ends while
+    /// redlock or the command gets SIGKILL, as from the OOM killer, and if the command ends while
     /// renewals are failing. Otherwise a command that exits, or is asked to stop, releases the lock
     /// immediately. The TTL and the delay together must not exceed maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -409,9 +409,14 @@ impl Args {
             counters::count_expiry();
         }
         if self.verbose
-            && let Some(text) = self.describe_end(&held, &released)
+            && let Some(text) = self.describe_end(&held, &outcome, &released)
         {
             front.info(text);
+        }
+
+        // Only a caller that waits without a limit is a service with standbys.
+        if outcome.is_broken() && self.waits_forever() && !locks.has_wait_queue() {
+            supervise::delay_exit(Lease::Lock(&held), front).await;
         }
 
         let code = match (outcome.reason, &released) {
@@ -481,10 +486,15 @@ impl Args {
     }
 
     /// Says what has become of the keys, unless their release has failed.
-    fn describe_end(&self, held: &Held, released: &Result<(), ReleaseError>) -> Option<String> {
+    fn describe_end(
+        &self,
+        held: &Held,
+        outcome: &Outcome,
+        released: &Result<(), ReleaseError>,
+    ) -> Option<String> {
         let held_for = Instant::now().saturating_since(held.acquired_at());
-        let min_hold = self.at_least.filter(|&time| held_for < time);
-        if min_hold.is_none() && held.kept_until().is_some() {
+        let is_only_min_hold = !outcome.was_cut_short && self.at_least.is_some_and(|time| held_for < time);
+        if !is_only_min_hold && held.kept_until().is_some() {
             return Some("the lock is left to expire".to_owned());
         }
 

@@ -9,6 +9,7 @@ pub(super) mod front_link;
 mod history;
 pub(super) mod job;
 mod job_control;
+pub(super) mod late_exit;
 pub(super) mod lease;
 pub(super) mod lifecycle;
 mod recipients;

@@ -16,6 +16,7 @@ use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::period::{self, PeriodError, Start};
+use crate::engine::query::leftover::keys_gone;
 use crate::id::{FencingToken, Instant, LockName, Ttl};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
@@ -169,9 +170,18 @@ impl Held {
     ///
     /// The time is an estimate that includes the [takeover delay](crate::Lock::takeover_delay) and
     /// the store's rounding. The keys may expire earlier, and a restart or an election in etcd
-    /// prolongs them. Use it to pause before you acquire again, never to decide whether to act.
+    /// prolongs them. Never use it to decide whether you may act.
     pub fn kept_until(&self) -> Option<Instant> {
         self.holds.iter().filter_map(Hold::kept_until).max()
+    }
+
+    /// Completes when the keys that [`kept_until`](Held::kept_until) reports no longer keep others
+    /// out, or immediately if it reports none. It polls the nodes once the validity has ended, so
+    /// it can complete well before that estimate. Cancel safe.
+    pub async fn keys_gone(&self) {
+        for hold in &self.holds {
+            Box::pin(keys_gone(hold)).await;
+        }
     }
 
     /// Whether the lock is still being renewed. Renewal stops at the renewal limit, or after a

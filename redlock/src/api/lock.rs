@@ -249,7 +249,8 @@ impl Lock {
     /// Otherwise, work that returns releases the lock immediately, and so does a guard or future
     /// that you drop. A lock does not notice why a lock around it or inside it has ended. So nested
     /// work skips the delay if that other lock was revoked, or was lost before this one's renewal
-    /// was due. To cover these cases, take a [step](Held::step) on the outer lock.
+    /// was due. To cover these cases, take a [step](Held::step) on the outer lock as well as on the
+    /// inner one, or call [`mark_cut_short`](LockGuard::mark_cut_short) on the guard that remains.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }

@@ -331,7 +331,7 @@ impl Locks {
 
         let client = &self.client;
         let earlier_overruns = client.renewal.ended_overruns();
-        client.drain(timeout).await;
+        let is_drained = client.drain(timeout).await;
 
         let report = ShutdownReport {
             open_guards: client.open_leases.open_guards(),
@@ -343,7 +343,9 @@ impl Locks {
         // Let the locks of open guards expire. Releasing them would let others in while their
         // holders may still be acting.
         client.renewal.freeze();
-        if report.open_guards > 0 || report.unsettled > 0 {
+
+        // A lost guard counts as open, but the shutdown has not waited for it.
+        if !is_drained && (report.open_guards > 0 || report.unsettled > 0) {
             events::shutdown_incomplete(report.open_guards, report.unsettled);
         }
 

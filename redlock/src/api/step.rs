@@ -20,8 +20,9 @@ use crate::{LockState, StepError};
 ///
 /// **If it is dropped without `done`,** as by `?`, a timeout, a cancellation or a panic, its
 /// requests may still be in flight. So the lock is kept for the step's stated time from that
-/// moment, and the latest of several such deadlines applies. In an outage the lock can expire
-/// earlier, but not before the stated time has passed since the step began.
+/// moment, and the latest of several such deadlines applies. If renewals fail or have stopped,
+/// as after a renewal limit, a stall or a shutdown, the lock can expire earlier, but not before the
+/// stated time has passed since the step began.
 ///
 /// # Releases
 /// [`release`](crate::LockGuard::release), [`finish`](crate::LockGuard::finish),
@@ -30,8 +31,8 @@ use crate::{LockState, StepError};
 /// count it as released, and [`Held::kept_until`] shows when the nodes follow.
 ///
 /// [`Locks::shutdown`](crate::Locks::shutdown) waits for live steps and for delayed releases, up to
-/// its timeout. [`linger`](crate::LocksBuilder::linger) waits for neither. If the process exits
-/// first, the keys expire.
+/// its timeout. [`linger`](crate::LocksBuilder::linger) waits for delayed releases too. If the
+/// process exits first, the keys expire.
 #[must_use = "call `done` after the work, or the lock is kept for the step's whole time"]
 pub struct Step {
     held: Held,
@@ -66,7 +67,9 @@ impl Held {
     ///   half of the TTL. With a third or less, a brief outage rarely refuses a step.
     /// * **A step cannot interrupt work.** Work that overruns, or a process that is paused, can
     ///   still overlap with the next holder, so use [fencing tokens](Held::fencing_token) too.
-    /// * **Take the step before you take an item from a queue,** or a refusal loses the item.
+    /// * **Take the step before you take an item from a queue,** or a refusal loses the item. The
+    ///   wait for the item counts towards the step, so give it a short timeout, and call `done` if
+    ///   nothing came.
     /// * **A longer job needs [`working`](Held::working) and a
     ///   [takeover delay](crate::Lock::takeover_delay).** A short step around it does not protect
     ///   it.

@@ -92,8 +92,8 @@ impl ClientState {
 
     /// Stops acquisitions and leaders, withdraws all waiters, and releases every lease that has not
     /// been delivered to a caller. Then waits until all guards are dropped and all releases are
-    /// settled, for `timeout` at most.
-    pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+    /// settled, for `timeout` at most. Returns whether that was enough time.
+    pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);
 
@@ -116,8 +116,9 @@ impl ClientState {
                 self.driver.all_settled().await;
                 self.driver.close_idle_sessions().await;
             };
-            before(env, Some(env.now().saturating_add(timeout)), drained).await;
+            let is_drained = before(env, Some(env.now().saturating_add(timeout)), drained).await.is_some();
             log::flush();
+            is_drained
         })
     }
 

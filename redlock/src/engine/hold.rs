@@ -4,6 +4,7 @@
 //! queues), and those on the nodes ([`wait_queue`]). This layer may use `fleet` and `dispatch`, and
 //! a guard keeps the `ClientState` alive. Only [`lease`] sends acquires, extensions and releases.
 
+mod delayed_release;
 pub(crate) mod error;
 pub(crate) mod holder;
 pub(crate) mod lease;

@@ -4,6 +4,7 @@
 //! `protocol::safety::query` decides whether they rule out a holder.
 
 pub(crate) mod inspect;
+pub(crate) mod leftover;
 mod sharing;
 mod slots;
 

@@ -78,6 +78,13 @@ impl Reporter {
         self.wanted.send_modify(|status| status.state = state);
     }
 
+    /// Sets the state, and returns the previous one.
+    pub(super) fn replace(&self, state: State) -> State {
+        let previous = self.wanted.borrow().state.clone();
+        self.set(state);
+        previous
+    }
+
     pub(super) fn has_used_priority(&self) -> bool {
         self.wanted.borrow().used_priority.is_some()
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::{ExtendError, FencingToken, Held, LeadershipState, LostReason, Term};
+use redlock::{ExtendError, FencingToken, Held, Instant, LeadershipState, LostReason, Term};
 
 use super::lifecycle::Validity;
 
@@ -44,6 +44,22 @@ impl Lease<'_> {
         match self {
             Self::Lock(held) => held.renewal_error(),
             Self::Term(term) => term.renewal_error(),
+        }
+    }
+
+    /// The time by which its keys expire, if it has ended without a release.
+    pub(super) fn kept_until(self) -> Option<Instant> {
+        match self {
+            Self::Lock(held) => held.kept_until(),
+            Self::Term(term) => term.kept_until(),
+        }
+    }
+
+    /// Completes when those keys are gone.
+    pub(super) async fn keys_gone(self) {
+        match self {
+            Self::Lock(held) => held.keys_gone().await,
+            Self::Term(term) => term.keys_gone().await,
         }
     }
 

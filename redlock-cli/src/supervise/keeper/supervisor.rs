@@ -32,6 +32,14 @@ pub(crate) struct Outcome {
     pub(crate) was_cut_off: bool,
 }
 
+impl Outcome {
+    /// Whether the command itself was killed or has failed its check, and nobody wants this process
+    /// to exit quickly.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.was_cut_short && self.reason == EndReason::Normal && !self.was_stop_requested
+    }
+}
+
 pub(super) struct Supervisor<'a> {
     pub(super) lease: Lease<'a>,
     pub(super) front: &'a mut FrontLink,

@@ -47,10 +47,10 @@ fn restart_campaigns_again_until_stopped() {
 }
 
 /// Starts a candidate without a wait queue, whose command is killed in each term.
-fn killed_leader(fleet: &RedisFleet, options: &[&str]) -> Process {
+fn killed_leader(fleet: &RedisFleet, arguments: &[&str]) -> Process {
     let settings = "waitQueue = false\nexpiration = '4s'\ntakeoverDelay = '2s'";
-    let mut command = configured(&fleet.urls(), settings, &["elect", "-v"]);
-    command.args(options).args(["a", "sh", "-c", "echo leading; kill -KILL $$"]);
+    let mut command = configured(&fleet.urls(), settings, arguments);
+    command.args(["-v", "a", "sh", "-c", "echo leading; kill -KILL $$"]);
 
     let mut leader = Process::start(command);
     assert_eq!(leader.line(), "leading");
@@ -64,7 +64,7 @@ fn has_key(fleet: &RedisFleet) -> bool {
 #[test]
 fn failed_leader_does_not_campaign_while_its_keys_expire() {
     let fleet = fleet(1);
-    let mut leader = killed_leader(&fleet, &["--restart"]);
+    let mut leader = killed_leader(&fleet, &["elect", "--restart"]);
     leader.wait_for_stderr("the leadership is left to expire");
 
     eventually("the key has expired", || !has_key(&fleet));
@@ -75,14 +75,45 @@ fn failed_leader_does_not_campaign_while_its_keys_expire() {
 #[test]
 fn failed_leader_without_a_wait_queue_exits_only_when_its_keys_are_gone() {
     let fleet = fleet(1);
-    killed_leader(&fleet, &[]).finish().exits(137).reports("so that a standby can take over");
-    assert!(!has_key(&fleet));
+    for subcommand in ["elect", "run"] {
+        killed_leader(&fleet, &[subcommand]).finish().exits(137).reports("so that a standby can take over");
+        assert!(!has_key(&fleet), "{subcommand}");
+    }
+}
+
+#[test]
+fn leader_that_has_failed_its_check_passes_the_probe_until_it_exits() {
+    let fleet = fleet(1);
+    let sandbox = Sandbox::new();
+    let health = sandbox.path("health");
+    let health = health.to_str().unwrap();
+    let mut command = configured(&fleet.urls(), "waitQueue = false\ntakeoverDelay = '20s'", &["elect"]);
+    command.args([
+        "--check",
+        "false",
+        "--check-interval",
+        "0.1",
+        "--health-file",
+        health,
+        "a",
+        "sleep",
+        "100",
+    ]);
+
+    let leader = Process::start(command);
+    leader.wait_for_stderr("so that a standby can take over");
+    let is_healthy = || finish(redlock(["elect", "--probe", health])).code == Some(0);
+    eventually("the probe passes", is_healthy);
+
+    leader.signal(Signal::TERM);
+    leader.finish().exits(75);
+    assert!(!is_healthy());
 }
 
 #[test]
 fn signal_ends_the_wait_of_a_failed_leader() {
     let fleet = fleet(1);
-    let leader = killed_leader(&fleet, &["--takeover-delay", "25s"]);
+    let leader = killed_leader(&fleet, &["elect", "--takeover-delay", "25s"]);
     leader.wait_for_stderr("so that a standby can take over");
 
     leader.signal(Signal::TERM);

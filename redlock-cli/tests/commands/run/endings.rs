@@ -7,7 +7,7 @@ use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
 
 use crate::processes::{send, until_gone};
-use crate::support::{Process, Sandbox, configured, eventually, fleet, wrapped};
+use crate::support::{Process, Sandbox, configured, eventually, finish, fleet, on, wrapped};
 
 const BOTH: &[&str] = &["run", "elect"];
 const DELAY: &str = "takeoverDelay = '20s'";
@@ -173,6 +173,13 @@ fn job_that_is_killed_behind_a_shell_delays_the_next_holder() {
     table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
     table.await_exits();
     table.assert_keys(Keys::Delayed);
+}
+
+#[test]
+fn minimum_hold_time_does_not_hide_the_delay_of_a_killed_job() {
+    let arguments =
+        ["run", "-v", "--at-least", "8", "--takeover-delay", "20", "a", "sh", "-c", "kill -KILL $$"];
+    finish(on(&fleet(1), &arguments)).exits(137).reports("the lock is left to expire");
 }
 
 #[test]

@@ -23,8 +23,8 @@ pub(crate) struct Ending {
     has_clean_up: AtomicBool,
     /// Whether the work was interrupted against its will.
     is_cut_short: AtomicBool,
-    /// Whether a step was refused because the leader must stop.
-    has_stopped_step: AtomicBool,
+    /// Set when a step is refused. The refusal stands until the validity moves beyond this time.
+    refusal_stands_until: Mutex<Option<Instant>>,
     /// The grace period and the time at which it ends, counted from the first request to step down.
     pub(super) grace_ends: OnceLock<(Grace, Instant)>,
 }
@@ -46,12 +46,14 @@ impl Ending {
         self.is_cut_short.load(Ordering::Relaxed)
     }
 
-    pub(super) fn record_stopped_step(&self) {
-        self.has_stopped_step.store(true, Ordering::Relaxed);
+    pub(super) fn record_refusal(&self, stands_until: Instant) {
+        let mut latest = lock(&self.refusal_stands_until);
+        *latest = latest.max(Some(stands_until));
     }
 
-    pub(super) fn has_stopped_step(&self) -> bool {
-        self.has_stopped_step.load(Ordering::Relaxed)
+    /// Whether a step was refused for a reason that still applies, given the end of the validity.
+    pub(super) fn has_refused_step(&self, valid_until: Instant) -> bool {
+        lock(&self.refusal_stands_until).is_some_and(|until| valid_until <= until)
     }
 
     /// How the term ended, for logs and metrics. `lost` is `None` if the lock was released.

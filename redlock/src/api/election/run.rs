@@ -32,9 +32,9 @@ impl Election {
     ///   is 0.5 to 1 s, and it doubles with each error until it reaches 5 to 10 s. The pause is
     ///   reset when the work returns `Ok`, or after a term that lasted a minute. The candidate
     ///   stays [healthy](Election::health). None of this applies to an error after a
-    ///   [step](Term::step) was refused with `StopRequested`.
-    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s.
-    ///   The work is therefore usually an endless loop.
+    ///   [step](Term::step) was refused because of an outage or a request to stop.
+    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again at most 0.1 s after
+    ///   the release. The work is therefore usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
     ///   [`grace`](Election::grace) is 1 s by default. To stop gracefully, await
     ///   [`Term::stop_requested`]. That default does not limit a [work token](Term::working).

@@ -201,12 +201,17 @@ impl Term {
         self.held.lost().await
     }
 
-    /// As [`Held::kept_until`]. If you call [`campaign`](crate::Election::campaign) in a loop, wait
-    /// until this time and another second after a failed term. Without a
-    /// [wait queue](crate::LocksBuilder::wait_queue), the failed leader could otherwise win again
-    /// ahead of a healthy standby.
+    /// As [`Held::kept_until`].
     pub fn kept_until(&self) -> Option<Instant> {
         self.held.kept_until()
+    }
+
+    /// As [`Held::keys_gone`]. If you call [`campaign`](crate::Election::campaign) in a loop, await
+    /// this after a failed term, and then pause for a second. Without a
+    /// [wait queue](crate::LocksBuilder::wait_queue), the failed leader could otherwise win again
+    /// ahead of a healthy standby. Blocking code can sleep until [`kept_until`](Term::kept_until).
+    pub async fn keys_gone(&self) {
+        self.held.keys_gone().await;
     }
 
     /// As [`Held::renewal_error`].

@@ -52,7 +52,7 @@ pub(crate) struct Lease {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
     pub(crate) mode: LockMode,
-    pub(super) node_timeout: Duration,
+    pub(crate) node_timeout: Duration,
     /// How long the nodes keep the fencing counter after the lease has expired.
     retention: Duration,
     /// The TTL of the first request.

@@ -348,7 +348,7 @@ impl LeaseMachine {
 
     fn safeguards(&self, now: Instant) -> Safeguards {
         // An outage that begins after the hold has ended did not cut its work short.
-        let has_holder = !matches!(self.steps, Steps::Delaying { .. });
+        let has_holder = !self.is_delaying();
 
         Safeguards {
             has_takeover_delay: !self.terms.takeover_delay.is_zero(),
@@ -413,7 +413,7 @@ impl LeaseMachine {
         if was_handed_off && self.session.protections.handoff_hold() {
             return Some(End::Released);
         }
-        if matches!(self.steps, Steps::Delaying { .. }) {
+        if self.is_delaying() {
             return Some(End::Released);
         }
 

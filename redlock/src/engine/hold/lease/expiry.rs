@@ -33,7 +33,7 @@ impl Hold {
     }
 
     /// Completes once [`kept_until`](Self::kept_until) is `None`.
-    pub(crate) async fn keys_gone(&self) {
+    pub(crate) async fn expiry_passed(&self) {
         self.lease.until(|| self.kept_until().map_or(Check::Done(()), Check::RepeatAt)).await;
     }
 

@@ -41,6 +41,11 @@ impl LeaseMachine {
         self.steps != Steps::Done
     }
 
+    /// Whether the last hold has ended, and the lease only waits for its release.
+    pub(crate) fn is_delaying(&self) -> bool {
+        matches!(self.steps, Steps::Delaying { .. })
+    }
+
     /// Ends the hold but not the lease, if only an abandoned step keeps it from being released now.
     /// Otherwise returns `Refused`, and the hold ends as usual.
     pub(super) fn delay_release(&mut self, now: Instant) -> Outcome {

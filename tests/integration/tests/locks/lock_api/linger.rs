@@ -55,6 +55,16 @@ fn the_last_drop_waits_until_the_release_has_arrived() {
 }
 
 #[test]
+fn the_last_drop_waits_for_a_release_that_a_step_delays() {
+    let World { store, locks, .. } = World::new(LIMIT);
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
+
+    drop(guard.step(Duration::from_millis(300)));
+    drop((guard, locks));
+    assert!(!World::is_held(&store));
+}
+
+#[test]
 fn linger_is_bounded_and_off_by_default() {
     for linger in [Duration::from_millis(10), Duration::ZERO] {
         let World { store, link, locks } = World::new(linger);

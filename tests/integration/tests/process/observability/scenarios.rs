@@ -53,6 +53,7 @@ scenarios! {
         a_lock_is_handed_over,
         #[ignore = "second tier: needs real time"]
         holder_acquires_its_own_lock,
+        waiter_behind_an_abandoned_step_is_not_blamed,
         a_blocking_call_is_made_in_an_async_task,
     }
     clocks {

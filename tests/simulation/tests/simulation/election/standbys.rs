@@ -87,6 +87,32 @@ fn only_candidate_does_not_wait_for_keys_that_others_have_deleted() {
 }
 
 #[test]
+fn only_candidate_leads_again_soon_after_its_keys_are_gone() {
+    for is_outage in [true, false] {
+        let world = World::new(3);
+        let process = start_candidate(&world, |builder| builder.acquire_interval(5 * SECOND), DELAY);
+        let (report, terms) = std::sync::mpsc::channel();
+        drop(process.env.run(process.election.keep_running(move |_| {
+            report.send(()).unwrap();
+            pending::<WorkResult>()
+        })));
+        world.sim.advance(100 * MS);
+
+        // Either way, the first term's renewals no longer extend its keys.
+        if is_outage {
+            process.cut_off();
+        } else {
+            drop(process.env.run(process.locks.revoke(NAME)));
+        }
+        world.sim.advance(TTL);
+        process.reconnect();
+
+        world.sim.advance(DELAY + 1_300 * MS);
+        assert_eq!(terms.try_iter().count(), 2, "outage: {is_outage}");
+    }
+}
+
+#[test]
 fn leader_that_was_cut_short_loses_its_priority() {
     let world = World::new(3);
     let failed = world.process().election.priority(9);

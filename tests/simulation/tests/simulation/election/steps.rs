@@ -69,6 +69,39 @@ fn error_after_a_request_to_stop_causes_no_backoff() {
     assert!(starts[1].saturating_since(starts[0]) < 200 * MS, "{starts:?}");
 }
 
+#[test]
+fn error_counts_as_a_failure_only_if_the_refusal_has_cleared() {
+    for has_cleared in [false, true] {
+        let world = &World::new(3);
+        let process = &world.process();
+
+        let mut starts = Vec::new();
+        let running = process.election.keep_running(|term| {
+            starts.push(world.sim.now());
+            let is_first = starts.len() == 1;
+            async move {
+                if !is_first {
+                    process.election.retire();
+                    return Ok(());
+                }
+
+                process.cut_off();
+                world.sim.sleep(TTL / 2).await;
+                let refusal = term.step(TTL / 2).unwrap_err();
+                process.reconnect();
+                if has_cleared {
+                    term.verify().await.unwrap();
+                }
+                Err(refusal)
+            }
+        });
+
+        world.within(2 * TTL, running).unwrap();
+        let pause = starts[1].saturating_since(starts[0]) - TTL / 2;
+        assert_eq!(pause >= 500 * MS, has_cleared, "{pause:?}");
+    }
+}
+
 async fn hang_in_a_step(term: Term) -> Result<(), StepError> {
     let _step = term.step(LONGEST)?;
     pending().await

@@ -203,6 +203,21 @@ fn abandoned_step_prevents_a_handoff() {
 }
 
 #[test]
+fn delayed_release_outlives_its_client() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.acquire(&client, NAME, TTL);
+
+    drop(guard.step(LONGEST));
+    drop((guard, client.locks));
+
+    world.sim.advance(LONGEST - MS);
+    assert_eq!(world.holders(NAME), 3);
+    world.sim.advance(10 * MS);
+    assert_eq!(world.holders(NAME), 0);
+}
+
+#[test]
 fn shutdown_waits_for_a_delayed_release() {
     let world = World::new(3);
     let client = world.client();

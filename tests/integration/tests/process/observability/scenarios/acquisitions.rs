@@ -171,6 +171,20 @@ pub(super) fn holder_acquires_its_own_lock(stage: &Stage) {
     assert_eq!(stage.only(said, "lock", &stage.name("again")).level, "WARN");
 }
 
+/// The waiter waits for longer than its TTL, but only for an abandoned step.
+pub(super) fn waiter_behind_an_abandoned_step_is_not_blamed(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let lock = locks.lock(stage.name("abandoned"));
+    let guard = block_on(lock.acquire()).unwrap();
+    drop(guard.step(Duration::from_secs(3)));
+    drop(guard);
+
+    drop(block_on(lock.ttl(Duration::from_secs(2)).acquire()).unwrap());
+    let said = "acquisition waits for a lock that this process holds itself";
+    assert_eq!(stage.said(said, "lock", &stage.name("abandoned")), 0);
+}
+
 /// A blocking call in an async task logs one warning. Calls where blocking is allowed log none.
 pub(super) fn a_blocking_call_is_made_in_an_async_task(stage: &Stage) {
     let fleet = fleet(1);
