@@ -69,8 +69,9 @@ Examples:
   redlock elect --probe /run/scheduler.health       (a liveness probe)
 
 Exit codes: the command's own, 128 + N if signal N ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
-healthy, 64 usage, 75 the check or redlock itself has failed, a process cannot be killed, or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
-cannot be executed, 127 the command does not exist")]
+healthy, 64 usage, 75 the check or redlock itself has failed, or the leadership was lost as the command ended or while a \
+process could not be killed, 78 the configuration is wrong or missing, 126 the command cannot be executed, 127 the \
+command does not exist")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
