@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, join, select};
+use redlock::testing::faulty::{Fault, Op};
 use redlock::{
     AcquireError, CampaignError, Election, ExtendError, Health, LeadershipState, LostReason, ProclaimError,
     ReleaseError, StopReason,
@@ -283,6 +284,24 @@ fn a_shutdown_during_the_announcement_fails_the_campaign() {
     assert_eq!(world.sim.block_on(process.locks.shutdown(MS / 10)).open_guards, 1);
     let result = world.sim.block_on(campaign).unwrap();
     assert!(matches!(result, Err(CampaignError::Acquire(AcquireError::ShutDown))), "{result:?}");
+    world.sim.advance(10 * MS);
+    assert_eq!(world.holders(NAME), 0);
+}
+
+#[test]
+fn win_that_is_never_returned_does_not_delay_the_next_leader() {
+    let world = World::new(5);
+    let process = world.process_with(|builder| builder.takeover_delay(TTL), |election| election);
+    process.links.iter().for_each(|link| link.next(Op::Extend, Fault::drop_request()));
+
+    // The announcement fails, which counts as an outage, and the candidate has retired meanwhile.
+    let campaign = process.env.run(process.election.campaign());
+    world.sim.advance(3 * MS);
+    assert_eq!(world.holders(NAME), 5);
+    process.election.retire();
+
+    let result = world.sim.block_on(campaign).unwrap();
+    assert!(matches!(result, Err(CampaignError::Retired)), "{result:?}");
     world.sim.advance(10 * MS);
     assert_eq!(world.holders(NAME), 0);
 }
