@@ -2,6 +2,7 @@
 //! clocks.
 
 mod holds;
+mod leftovers;
 mod rivals;
 
 use super::*;

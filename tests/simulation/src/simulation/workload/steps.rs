@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use redlock::StepError;
 
 use super::Process;
 use super::caller::Holder;
+use super::features::Operation;
 use crate::simulation::event::Event;
 use crate::simulation::faults::Trouble;
 use crate::simulation::ledger::Ledger;
@@ -94,7 +96,19 @@ impl Process {
         drop(holders);
         if is_done {
             steps.into_iter().for_each(Step::done);
+        } else if self.world.setting.operations.iter().any(|(_, operation)| *operation == Operation::Shutdown)
+        {
+            self.abandon_in_shutdown(steps).await;
         }
+    }
+
+    /// Abandons steps while a shutdown waits for them. Both are too rare to coincide by chance.
+    async fn abandon_in_shutdown(&self, steps: Vec<Step>) {
+        let abandon = async {
+            self.rest(Duration::from_millis(1)).await;
+            drop(steps);
+        };
+        join(self.shut_down(4 * MAX_STEP), abandon).await;
     }
 
     /// Begins one step on each of the locks.

@@ -1,0 +1,114 @@
+//! Keys that outlast their hold: after an outage, an abandoned step, or a loss.
+
+use super::*;
+
+const DELAYED: Terms = Terms { takeover_delay: Duration::from_secs(3), ..PLAIN };
+const ABANDON: Event = Event::AbandonStep(Duration::from_secs(2));
+
+/// A delivered lease after these events at time 0.
+fn after(terms: Terms, events: &[Event]) -> LeaseMachine {
+    let mut lease = granted(terms, true, 0);
+    for &event in [Event::Deliver].iter().chain(events) {
+        let _ = lease.step(event, at(0));
+    }
+    lease
+}
+
+fn drop_releases(mut lease: LeaseMachine, millis: u64) -> bool {
+    !lease.step(Event::Drop, at(millis)).requests.is_empty()
+}
+
+fn delay_release(mut lease: LeaseMachine, millis: u64) -> Outcome {
+    lease.step(Event::DelayRelease, at(millis)).outcome
+}
+
+/// The estimate for the first hold at time 0, on a store that counts in this unit.
+fn stay_until(lease: &LeaseMachine, granularity: Duration) -> Option<Instant> {
+    lease.keys_stay_until(0, DriftFactor::DEFAULT, granularity, at(0))
+}
+
+#[test]
+fn outage_keeps_the_keys_until_a_renewal_succeeds() {
+    assert!(!drop_releases(after(DELAYED, &[Event::RenewalFailed]), 0));
+    assert!(drop_releases(after(DELAYED, &[Event::RenewalFailed, Event::Renewed]), 0));
+}
+
+#[test]
+fn outage_after_the_hold_does_not_prevent_a_delayed_release() {
+    let lease = after(DELAYED, &[ABANDON, Event::DelayRelease, Event::RenewalFailed]);
+    assert!(drop_releases(lease, 2_000));
+}
+
+#[test]
+fn abandoned_step_keeps_the_keys_for_exactly_its_time() {
+    assert!(!after(PLAIN, &[]).has_abandoned_step());
+    assert_eq!(delay_release(after(PLAIN, &[]), 0), Outcome::Refused);
+
+    let lease = after(PLAIN, &[ABANDON, Event::AbandonStep(SECOND)]);
+    assert!(lease.has_abandoned_step());
+    assert!(!drop_releases(lease.clone(), 1_999));
+    assert!(drop_releases(lease.clone(), 2_000));
+    assert_eq!(delay_release(lease.clone(), 1_999), Outcome::Delayed(at(2_000)));
+    assert_eq!(delay_release(lease, 2_000), Outcome::Refused);
+}
+
+#[test]
+fn keys_that_are_left_to_expire_get_no_delayed_release() {
+    assert_eq!(delay_release(after(PLAIN, &[ABANDON, Event::LetExpire]), 0), Outcome::Refused);
+}
+
+#[test]
+fn delayed_release_ends_the_hold_but_not_the_lease() {
+    let mut lease = after(PLAIN, &[ABANDON, Event::DelayRelease]);
+    assert_eq!((lease.end_of(0, at(0)), lease.end(at(0))), (Some(End::Released), None));
+    assert_eq!(stay_until(&lease, SECOND), Some(at(2_000)));
+
+    // The holder's validity does not grow with the renewals that follow.
+    let valid_until = lease.valid_until(0);
+    let Extension { round, .. } = lease.extend(Length::FullTtl, &[None], DriftFactor::DEFAULT, at(1_000));
+    for event in [Event::Vote(grant_of(round, 0, None)), Event::Conclude { round, may_acquire: true }] {
+        let _ = lease.step(event, at(1_000));
+    }
+    assert!(lease.session().valid_until() > valid_until);
+    assert_eq!(lease.valid_until(0), valid_until);
+}
+
+#[test]
+fn hold_that_has_expired_stays_lost_during_a_delayed_release() {
+    let mut lease = after(PLAIN, &[]);
+    let _ = lease.step(ABANDON, at(9_000));
+
+    assert_eq!(lease.step(Event::DelayRelease, at(10_000)).outcome, Outcome::Delayed(at(11_000)));
+    assert_eq!(lease.end_of(0, at(10_000)), Some(End::Lost(LostReason::Expired)));
+}
+
+#[test]
+fn only_keys_that_were_left_behind_have_an_expiry() {
+    let handoff =
+        [Event::Offer { hold: 0 }, Event::Begin(PLAIN), Event::Deliver, Event::LetExpire, Event::Drop];
+    let gone: [&[Event]; 4] = [&[], &[Event::Drop], &[Event::Lose(LostReason::Missing)], &handoff];
+
+    for events in gone {
+        assert_eq!(stay_until(&after(PLAIN, events), SECOND), None, "{events:?}");
+    }
+}
+
+#[test]
+fn expiry_allows_for_drift_latency_and_rounding() {
+    let lease = after(DELAYED, &[Event::CutShort, Event::Drop]);
+    let drift = 2 * DriftFactor::DEFAULT.allowance(Ttl::from_const(13 * SECOND));
+    let expiry = lease.session().valid_until() + DELAYED.takeover_delay + drift + DELAYED.node_timeout;
+
+    assert!(expiry > at(13_000));
+    assert_eq!(stay_until(&lease, Duration::ZERO), Some(expiry));
+    assert_eq!(stay_until(&lease, SECOND), Some(expiry + 3 * SECOND));
+
+    let revoked = after(DELAYED, &[Event::Lose(LostReason::Revoked), Event::Drop]);
+    assert_eq!(stay_until(&revoked, SECOND), Some(expiry + 8 * SECOND));
+}
+
+#[test]
+fn expiry_is_not_before_the_minimum_hold_time() {
+    let lease = after(Terms { at_least: Some(20 * SECOND), ..PLAIN }, &[Event::Drop]);
+    assert!(stay_until(&lease, Duration::ZERO) > Some(at(20_000)));
+}
