@@ -123,6 +123,21 @@ fn master_that_cannot_be_identified_is_reported_as_unknown() {
     finish(doctor).exits(0).prints("it is unknown whether").prints("+sentinel|master");
 }
 
+#[test]
+fn fragmented_slot_map_gets_a_note_without_advice_on_permissions() {
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    let id = cluster.master(1).command(&["CLUSTER", "MYID"]).unwrap().text().unwrap().to_owned();
+    for slot in (0..400).step_by(2) {
+        for member in [cluster.master(1), cluster.master(0)] {
+            member.command(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", &id]).unwrap();
+        }
+    }
+
+    let doctor = finish(with_seeds(&Sandbox::new(), &cluster.addresses()[..1], DOCTOR));
+    let report = &doctor.exits(0).prints("more than 256 ranges").stdout;
+    assert!(!report.contains("cluster|slots"), "{report}");
+}
+
 /// The user's name is read as the host, and the password as the port and the path.
 #[test]
 #[cfg(feature = "zookeeper")]

@@ -105,6 +105,14 @@ pub(super) fn diagnose(cluster: &ClusterState) -> Option<CodedKind> {
         return None;
     }
 
+    // The client has chosen not to ask, and no setting changes that.
+    if cluster.known_members().range_count() > MAX_RANGES {
+        let what = format!(
+            "the members' node ids are not compared, because the slot map has more than {MAX_RANGES} ranges"
+        );
+        return Some(Code::ServerUnconfirmed.note(what));
+    }
+
     let what = format!(
         "it is unknown whether {} leads to the announced member, because its node ids cannot be compared",
         join(&unknown)
