@@ -414,8 +414,9 @@ impl Args {
             front.info(text);
         }
 
-        // Only a caller that waits without a limit is a service with standbys.
-        if outcome.is_broken() && self.waits_forever() && !locks.has_wait_queue() {
+        // Only a caller that waits and runs without a limit is a service with standbys.
+        let is_service = self.waits_forever() && self.max_time.is_none_or(|limit| limit.is_zero());
+        if outcome.is_broken() && is_service && !locks.has_wait_queue() {
             supervise::delay_exit(Lease::Lock(&held), front).await;
         }
 

@@ -1,14 +1,22 @@
 //! Delays the exit of a holder whose command has failed.
 
+use std::env;
+
 use redlock::Instant;
 
 use super::front_link::FrontLink;
 use super::lease::Lease;
+use crate::environment::LOCK_NAME;
 
 /// Keeps this process alive until the keys that it has left are gone. A supervisor's pause before
 /// the restart would otherwise pass while they still exist, and without a wait queue the new
 /// process could then win ahead of a healthy standby.
 pub(crate) async fn delay_exit(lease: Lease<'_>, front: &mut FrontLink) {
+    // An outer `redlock` would keep its own lock during the wait.
+    if env::var_os(LOCK_NAME).is_some() {
+        return;
+    }
+
     let Some(expiry) = lease.kept_until() else { return };
     let time = expiry.saturating_since(Instant::now());
     front.info(format!(

@@ -82,6 +82,18 @@ fn failed_leader_without_a_wait_queue_exits_only_when_its_keys_are_gone() {
 }
 
 #[test]
+fn killed_job_exits_at_once_if_it_has_a_time_limit_or_an_outer_lock() {
+    let limited = ["run", "--max-time", "60"];
+    let nested = ["run", "--wait", "60", "outer", "--", env!("CARGO_BIN_EXE_redlock"), "run"];
+
+    for arguments in [&limited[..], &nested] {
+        let fleet = fleet(1);
+        killed_leader(&fleet, arguments).finish().exits(137);
+        assert!(has_key(&fleet), "{arguments:?}");
+    }
+}
+
+#[test]
 fn leader_that_has_failed_its_check_passes_the_probe_until_it_exits() {
     let fleet = fleet(1);
     let sandbox = Sandbox::new();

@@ -23,8 +23,8 @@ impl Term {
     /// The next leader begins only after the [`Step`] is done, or `longest` after it was dropped.
     /// If the work returns an error after a refusal,
     /// [`keep_running`](crate::Election::keep_running) neither logs it nor counts it as a failure,
-    /// unless the step was too long or a renewal has succeeded since. An outage is still reported
-    /// as a lost leadership.
+    /// unless the step was too long, or was `Expiring` and a renewal has succeeded since. An outage
+    /// is still reported as a lost leadership.
     ///
     /// If you set a [`grace`](crate::Election::grace), let it outlast a step, because the
     /// leadership is otherwise left to expire.

@@ -207,7 +207,8 @@ impl Term {
     }
 
     /// As [`Held::keys_gone`]. If you call [`campaign`](crate::Election::campaign) in a loop, await
-    /// this after a failed term, and then pause for a second. Without a
+    /// this after a failed term, and then pause for a second, or for longer than the others'
+    /// [polling interval](crate::LocksBuilder::acquire_interval). Without a
     /// [wait queue](crate::LocksBuilder::wait_queue), the failed leader could otherwise win again
     /// ahead of a healthy standby. Blocking code can sleep until [`kept_until`](Term::kept_until).
     pub async fn keys_gone(&self) {
