@@ -409,7 +409,7 @@ impl LockGuard {
     /// delivered.
     fn abandon(guards: &[Self]) {
         for hold in guards.iter().flat_map(Self::holds) {
-            hold.lease.step(Event::Abandon);
+            hold.abandon();
         }
     }
 

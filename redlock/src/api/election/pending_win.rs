@@ -1,7 +1,6 @@
 //! Gives up a win that its campaign does not return.
 
 use crate::Held;
-use crate::protocol::safety::lease::Event;
 
 /// The lock of a winner whose work cannot have begun yet. Unless the win is confirmed, dropping
 /// this releases the lock even after a loss or in an outage, because there is no work for a
@@ -23,9 +22,8 @@ impl Drop for PendingWin {
     fn drop(&mut self) {
         let Some(held) = &self.0 else { return };
 
-        // After a fork the leases belong to the parent.
-        for hold in held.holds.iter().filter(|hold| !hold.lease.is_forked()) {
-            hold.lease.step(Event::Abandon);
+        for hold in &held.holds {
+            hold.abandon();
         }
     }
 }
