@@ -54,6 +54,13 @@ impl MemberCheck for MemberIdentity {
             let Some(cluster) = self.cluster.upgrade() else {
                 return Err(Failure::new(NodeErrorKind::Unreachable, "the Cluster's node was dropped"));
             };
+
+            // Only tests switch this off. The check would otherwise stand in for the comparison of
+            // the seeds, because it also notices a second Cluster.
+            if !cluster.protections.one_store() {
+                return Ok(());
+            }
+
             let address = session.config.endpoint();
             let announced = cluster.known_members();
 
