@@ -104,7 +104,9 @@ fn unreachable_server() -> RedisServer {
 
 #[test]
 fn sentinels_must_announce_a_reachable_address() {
-    let (group, hidden, sandbox) = (RedisSentinels::start().unwrap(), unreachable_server(), Sandbox::new());
+    let group = RedisSentinels::start().unwrap();
+    let hidden = unreachable_server();
+    let sandbox = Sandbox::new();
     let name = RedisSentinels::MASTER_NAME;
     let monitor = |server: &RedisServer| {
         for sentinel in (0..3).map(|index| group.sentinel(index)) {
@@ -129,7 +131,8 @@ fn sentinels_must_announce_a_reachable_address() {
 
 #[test]
 fn cluster_must_announce_a_reachable_address() {
-    let (cluster, hidden) = (RedisCluster::start(2).unwrap(), unreachable_server());
+    let cluster = RedisCluster::start(2).unwrap();
+    let hidden = unreachable_server();
     let member = cluster.master(0);
     let announce =
         |port: u16| member.command(&["CONFIG", "SET", "cluster-announce-port", &port.to_string()]).unwrap();

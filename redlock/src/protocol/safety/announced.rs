@@ -80,7 +80,8 @@ impl ReachedMaster<'_> {
     }
 
     fn compare(&self, sighting: &Sighting<'_>) -> Recognition {
-        let (Some(ours), Some(theirs)) = (self.run_id, sighting.run_id) else { return Recognition::Unknown };
+        let Some(ours) = self.run_id else { return Recognition::Unknown };
+        let Some(theirs) = sighting.run_id else { return Recognition::Unknown };
         if ours == theirs {
             return Recognition::Confirmed;
         }

@@ -125,7 +125,8 @@ fn pages_name_both_default_prefixes() {
 
 #[test]
 fn every_key_is_described_once() {
-    let (main_page, page) = (configuration(), store_tables());
+    let main_page = configuration();
+    let page = store_tables();
     let common = common_rows(&main_page).into_iter().map(|row| row[0]);
     let single = markdown::table(&page, "| table | file key |").into_iter().map(|row| row[1]);
     let described: Vec<&str> = common.chain(single).flat_map(code).collect();
@@ -145,7 +146,8 @@ fn every_key_is_described_once() {
 
 #[test]
 fn every_default_is_what_the_pages_say() {
-    let (main_page, page) = (configuration(), store_tables());
+    let main_page = configuration();
+    let page = store_tables();
     let differing = two_defaults(&page);
     let mut compared = 0;
 
