@@ -54,16 +54,31 @@ impl Lease {
         }
     }
 
-    /// Ends the hold of a guard that is dropped. If its keys stay on the nodes, returns the time
-    /// until which they are needed.
-    pub(crate) fn end_with_guard(self: &Arc<Self>) -> Option<Instant> {
-        self.step_with(Event::Drop, |inner, _| {
+    /// Ends the hold of a guard that is dropped, and releases its keys unless they must stay.
+    pub(crate) fn end_with_guard(self: &Arc<Self>) {
+        let needed_until = self.step_with(Event::Drop, |inner, _| {
             if inner.machine.session().is_closing() {
                 return None;
             }
 
             Some(inner.machine.keys_needed_until(self.now()))
-        })
+        });
+
+        if let Some(expiry) = needed_until {
+            self.keep_nodes_until(expiry);
+        }
+    }
+
+    /// Keeps the nodes alive until keys that were not released expire, because some kinds of node
+    /// free their locks when they are dropped.
+    #[cold]
+    fn keep_nodes_until(&self, expiry: Instant) {
+        if self.driver.nodes().iter().all(|node| node.abilities().outlives_holder) {
+            return;
+        }
+
+        let kept = Arc::clone(&self.driver);
+        self.driver.env.spawn(Box::pin(async move { kept.env.sleep_until(expiry).await }));
     }
 
     /// Fails if the lease was lost before its release.
