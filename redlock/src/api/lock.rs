@@ -243,7 +243,9 @@ impl Lock {
     ///   with a delay that is dropped along with it.
     /// * It ends, for whatever reason, while the lock's latest renewal has failed. A failed
     ///   minority of the nodes does not count, and neither does a failure before a successful
-    ///   renewal.
+    ///   renewal. A failed [`extend`](Held::extend), [`verify`](Held::verify) or
+    ///   [`describe`](Held::describe) does count, until the next renewal up to a third of the TTL
+    ///   later.
     /// * You call [`mark_cut_short`](LockGuard::mark_cut_short).
     ///
     /// Otherwise, work that returns releases the lock immediately, and so does a guard or future
@@ -251,6 +253,11 @@ impl Lock {
     /// work skips the delay if that other lock was revoked, or was lost before this one's renewal
     /// was due. To cover these cases, take a [step](Held::step) on the outer lock as well as on the
     /// inner one, or call [`mark_cut_short`](LockGuard::mark_cut_short) on the guard that remains.
+    ///
+    /// A renewal that still hangs has not failed yet, so also call `mark_cut_short` if you stop
+    /// because of [`at_risk`](Held::at_risk). While [groups change](crate::LockGroups::changing),
+    /// an outage in one group counts for the other if it exists when the guard ends, even if a work
+    /// token ends later.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }

@@ -79,6 +79,11 @@ impl Term {
         *lock(&self.ending.stop_deadline) = Some(deadline);
     }
 
+    /// Whether late renewals have let the validity fall to the stop margin.
+    pub(super) fn is_at_risk(&self) -> bool {
+        self.is_valid() && self.remaining() <= self.stop_margin && self.held.is_renewed()
+    }
+
     /// Records why the term is ending. Call this before the release, because afterwards the state
     /// no longer shows whether renewals were failing.
     pub(super) fn record_end(&self, is_handover: bool) {

@@ -84,7 +84,8 @@ impl Election {
     ///
     /// Before it campaigns again, the candidate pauses so that the others get their turn. The pause
     /// begins once the leadership is free: after the last [work token](Term::working) is dropped,
-    /// and after the keys have expired if they were not released.
+    /// and after the keys have expired if they were not released. It does not wait for a release
+    /// that the nodes have not confirmed.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that
     /// blocks its thread, threads and tasks that the work has spawned, or requests that it has

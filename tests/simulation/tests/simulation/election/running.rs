@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{join, select};
 use redlock::node::{Effect, NodeErrorKind};
-use redlock::testing::faulty::Fault;
+use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, CampaignError, Health, Instant, StopReason, Term};
 
 use super::fixture::{NAME, Process, TTL};
@@ -53,6 +53,27 @@ fn run<'a>(
     patience: Duration,
 ) -> impl Future<Output = Result<Option<()>, CampaignError>> + 'a {
     process.election.run(move |term| stops_after(term, world, diary, patience))
+}
+
+#[test]
+fn leader_that_stops_during_a_hung_renewal_delays_its_successor() {
+    for resigns in [true, false] {
+        let world = World::new(5);
+        let process = world
+            .process_with(|builder| builder.takeover_delay(TTL).node_timeout(TTL / 2), |election| election);
+        let mut leadership = world.campaign(&process);
+        process.links.iter().for_each(|link| link.set_for(Op::Extend, Fault::drop_request()));
+
+        assert_eq!(world.within(TTL, leadership.stop_requested()), StopReason::AtRisk);
+        assert!(leadership.renewal_error().is_none());
+        if resigns {
+            world.within(TTL, leadership.resign()).unwrap();
+        }
+        drop(leadership);
+
+        world.sim.advance(TTL);
+        assert_eq!(world.holders(NAME), 5, "resigns: {resigns}");
+    }
 }
 
 #[test]
