@@ -1,12 +1,14 @@
 //! Keeps a lease until an abandoned step can no longer take effect, and then releases it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::engine::hold::lease::Hold;
 use crate::engine::hold::local_queue::{LocalQueues, LockKey};
 use crate::engine::hold::renewal::{Renewal, RenewalTicket};
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::id::Instant;
+use crate::protocol::yielding::{self, Gap};
 
 /// The parts of a [`LeaseGuard`](super::lease_guard::LeaseGuard) that its release needs. Like any
 /// release in the background, it does not keep the client alive, so the drop of the user's last
@@ -18,6 +20,8 @@ pub(super) struct DelayedRelease {
     pub(super) renewal: Arc<Renewal>,
     pub(super) ticket: Option<RenewalTicket>,
     pub(super) enqueued: Option<Enqueued>,
+    /// How often other processes poll for the lock. `None` if they have a wait queue.
+    pub(super) poll_interval: Option<Duration>,
 }
 
 impl DelayedRelease {
@@ -37,6 +41,8 @@ impl DelayedRelease {
 
     fn release(self) {
         let lease = &self.hold.lease;
+        let gap = self.gap();
+
         if let Some(enqueued) = &self.enqueued {
             enqueued.leave_with_release(lease.owner);
         }
@@ -47,7 +53,17 @@ impl DelayedRelease {
         if let Some(ticket) = self.ticket {
             self.renewal.remove(ticket);
         }
-        self.local_queues.released(&self.key, lease, None, lease.env());
+        self.local_queues.released(&self.key, lease, gap, lease.env());
         self.hold.notify_watchers();
+    }
+
+    /// The time in which other processes go first. A worker that retries has had its pause during
+    /// the delay, so it would otherwise win again after each failure.
+    fn gap(&self) -> Option<Gap> {
+        let poll_interval = self.poll_interval?;
+        let (round_trip, now) = self.hold.lease.inspect(|machine, now| (machine.took(), now));
+
+        let end = now.saturating_add(yielding::time_to_poll(poll_interval, round_trip));
+        Some(Gap { start: now, end, round_trip, ..Gap::default() })
     }
 }

@@ -14,7 +14,8 @@ use crate::protocol::LostReason;
 /// Why a [step](crate::Held::step) must not start.
 ///
 /// Only [`Expiring`](StepError::Expiring) can clear. A loop that retries it always ends, because
-/// the lock is either renewed or lost.
+/// the lock is either renewed or lost. The exception is a step of nearly half the TTL with a
+/// [drift factor](crate::LocksBuilder::drift_factor) near its maximum, which no renewal covers.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StepError {

@@ -203,6 +203,24 @@ fn abandoned_step_prevents_a_handoff() {
 }
 
 #[test]
+fn worker_that_abandons_its_step_makes_way_without_a_wait_queue() {
+    for offset in 0..10 {
+        let world = World::new(3);
+        let [client, other] =
+            [(); 2].map(|()| world.start(world.equal_links(1), |builder| builder.wait_queue(false).build()));
+        let guard = world.acquire(&client, NAME, TTL);
+        let rival = other.env.run(other.locks.lock(NAME).acquire());
+        world.sim.advance(SECOND + offset * 7 * MS);
+
+        drop(guard.step(LONGEST));
+        drop(guard);
+        let _retry = client.env.run(client.locks.lock(NAME).acquire());
+
+        world.within(LONGEST + SECOND, rival).unwrap().unwrap().step(LONGEST).unwrap().done();
+    }
+}
+
+#[test]
 fn delayed_release_outlives_its_client() {
     let world = World::new(3);
     let client = world.client();
