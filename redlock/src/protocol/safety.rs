@@ -60,7 +60,7 @@
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | A known stray does not win when the other addresses fail | `LastSeen::complete`, `History::complete`, `Overruled::contains` | | `division_lasts_until_all_addresses_agree`, `failed_members_outvote_a_reinstalled_one` |
 //! | **announced** | | | |
-//! | Behind Sentinel, a server has no vote if most sentinels see another process at its address | `ReachedMaster::recognize` | | `only_a_sighting_during_its_uptime_refutes_a_master` |
+//! | Behind Sentinel, a server has no vote if most sentinels see another process at its address | `ReachedMaster::recognize` | | `only_a_sighting_during_its_uptime_casts_doubt_on_a_master` |
 //! | A server at a Cluster's address has no vote if it belongs to another Cluster, or to none | `ReachedMember::recognize` | | `member_is_refused_only_outside_a_cluster_that_still_exists` |
 //! | **replacement** | | | |
 //! | If a store that has no marker loses its data, a client that notices waits for the old locks to expire | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |

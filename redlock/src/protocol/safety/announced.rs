@@ -86,27 +86,23 @@ impl ReachedMaster<'_> {
             return Recognition::Confirmed;
         }
 
-        // The sentinel has seen another process while this one was already serving. A restart
-        // cannot explain that.
-        if sighting.age.saturating_add(REPLY_DELAY) <= self.serving_for() {
+        // The sentinel has seen another process at the address while this one was serving us there.
+        let age = sighting.age.saturating_add(REPLY_DELAY);
+        if age <= self.known_for {
             return Recognition::Stranger;
         }
-
-        // Only a tunnel leads from our loopback address to that of another machine.
-        if sighting.is_remote_loopback && !self.was_confirmed {
-            return Recognition::Doubtful;
-        }
-        Recognition::Unknown
-    }
-
-    /// How long this process has been serving at the address, at least.
-    fn serving_for(&self) -> Duration {
-        // A proxy may just have switched to a server that has been running for long.
-        if self.was_promoted || self.was_confirmed {
-            return self.known_for;
+        if self.was_confirmed {
+            return Recognition::Unknown;
         }
 
-        self.known_for.max(self.uptime.saturating_sub(UPTIME_ROUNDING))
+        // Each of these has one harmless explanation: a proxy has just switched to a server that
+        // was already running, or a tunnel leads to the loopback address of another machine.
+        let is_no_restart = !self.was_promoted && age <= self.uptime.saturating_sub(UPTIME_ROUNDING);
+        match (is_no_restart, sighting.is_remote_loopback) {
+            (true, true) => Recognition::Stranger,
+            (true, false) | (false, true) => Recognition::Doubtful,
+            (false, false) => Recognition::Unknown,
+        }
     }
 }
 
@@ -118,6 +114,8 @@ pub(crate) struct ReachedMember<'a> {
     pub(crate) ids: &'a [String],
     /// Whether this address has led this client to the announced Cluster before.
     pub(crate) was_confirmed: bool,
+    /// Whether the announced address is a loopback address.
+    pub(crate) is_loopback: bool,
 }
 
 /// Whether a server runs as a member of a Cluster.
@@ -159,7 +157,8 @@ impl ReachedMember<'_> {
 
     fn refusal(&self) -> Recognition {
         // Another server may have got the address of a dead master, which a failover will replace.
-        if self.was_confirmed { Recognition::Doubtful } else { Recognition::Stranger }
+        // That happens to the address of a pod, but hardly to a loopback address.
+        if self.was_confirmed || !self.is_loopback { Recognition::Doubtful } else { Recognition::Stranger }
     }
 }
 
@@ -189,11 +188,13 @@ mod tests {
     /// This one may be from before the server started.
     const STALE: Sighting<'_> = Sighting { age: Duration::from_millis(8_001), ..OTHER };
     const REMOTE: Sighting<'_> = Sighting { is_remote_loopback: true, ..STALE };
+    /// Neither a restart nor a tunnel alone explains this one.
+    const PROOF: Sighting<'_> = Sighting { is_remote_loopback: true, ..OTHER };
 
     #[test]
-    fn only_a_sighting_during_its_uptime_refutes_a_master() {
+    fn only_a_sighting_during_its_uptime_casts_doubt_on_a_master() {
         assert_eq!(MASTER.recognize(&[SAME]), Confirmed);
-        assert_eq!(MASTER.recognize(&[OTHER]), Stranger);
+        assert_eq!(MASTER.recognize(&[OTHER]), Doubtful);
         assert_eq!(MASTER.recognize(&[STALE]), Unknown);
     }
 
@@ -226,9 +227,9 @@ mod tests {
     #[test]
     fn most_sentinels_must_object() {
         for (sightings, expected) in [
-            (&[OTHER, OTHER, SAME][..], Stranger),
-            (&[OTHER, REMOTE], Doubtful),
-            (&[OTHER, REMOTE, SAME], Doubtful),
+            (&[PROOF, PROOF, SAME][..], Stranger),
+            (&[PROOF, REMOTE], Doubtful),
+            (&[PROOF, OTHER, SAME], Doubtful),
             (&[OTHER, SAME], Disputed),
             (&[REMOTE, UNSEEN], Disputed),
             (&[OTHER, SAME, SAME], Confirmed),
@@ -258,14 +259,16 @@ mod tests {
             ("another Cluster", Enabled, "xy", "ab", Some("bc"), Stranger),
             ("standalone", Disabled, "", "ab", None, Stranger),
         ] {
-            let member = ReachedMember { mode, ids: &ids(own), was_confirmed: false };
+            let member = ReachedMember { mode, ids: &ids(own), was_confirmed: false, is_loopback: true };
             assert_eq!(member.recognize(&ids(announced), latest.map(ids).as_deref()), expected, "{case}");
         }
     }
 
     #[test]
-    fn stranger_at_a_confirmed_address_may_pass() {
-        let member = ReachedMember { mode: ClusterMode::Disabled, ids: &[], was_confirmed: true };
-        assert_eq!(member.recognize(&[], None), Doubtful);
+    fn stranger_at_an_address_that_may_be_reused_may_pass() {
+        for (was_confirmed, is_loopback) in [(true, true), (true, false), (false, false)] {
+            let member = ReachedMember { mode: ClusterMode::Disabled, ids: &[], was_confirmed, is_loopback };
+            assert_eq!(member.recognize(&[], None), Doubtful, "{member:?}");
+        }
     }
 }

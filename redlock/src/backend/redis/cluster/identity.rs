@@ -17,7 +17,7 @@ use super::state::ClusterState;
 use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::session::state::{MemberCheck, Session};
-use crate::node::{Cause, Code, CodedKind, NodeErrorKind};
+use crate::node::{Cause, Code, CodedKind, NodeErrorKind, is_this_machine};
 use crate::protocol::safety::announced::{ClusterMode, ReachedMember, Recognition};
 
 const UNKNOWN_ADVICE: &str = "allow +cluster|slots on every member, or make sure that the announced addresses \
@@ -73,7 +73,12 @@ impl MemberCheck for MemberIdentity {
                 _ => ClusterMode::Unclear,
             };
             let own = slots.and_then(Result::ok).map(|slots| slots.members).unwrap_or_default();
-            let member = ReachedMember { mode, ids: own.ids(), was_confirmed: self.is_confirmed() };
+            let member = ReachedMember {
+                mode,
+                ids: own.ids(),
+                was_confirmed: self.is_confirmed(),
+                is_loopback: is_this_machine(&address.host),
+            };
 
             let mut recognition = member.recognize(announced.ids(), None);
             if recognition == Recognition::Disputed {

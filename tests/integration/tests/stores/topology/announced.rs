@@ -68,9 +68,12 @@ fn stranger_at_the_sentinels_address_is_refused() {
     eventually("the running client refuses it", || refusal().is_some_and(|error| !error.kind.is_transient()));
     assert!(!is_granted(&acquire(&running, "job", 1)));
 
-    for error in [refusal().unwrap(), probe(by_sentinels(&group)).unwrap_err()] {
-        assert_names(&error, [&master_id, &stranger_id, "sentinel monitor"]);
-    }
+    assert_names(&refusal().unwrap(), [&master_id, &stranger_id, "sentinel monitor"]);
+
+    // To a new client, a proxy may just have switched servers, so it tries again.
+    let first_refusal = probe(by_sentinels(&group)).unwrap_err();
+    assert_eq!(first_refusal.kind, NodeErrorKind::NotReady, "{first_refusal}");
+    assert_eq!(first_refusal.detail, refusal().unwrap().detail);
 }
 
 #[test]
