@@ -18,7 +18,7 @@ use crate::support::{
 /// before you add it.
 const PORTABLE: &str = "After AmbientCapabilities CapabilityBoundingSet Description Documentation DynamicUser \
     Environment ExecStart KillMode KillSignal LoadCredential LockPersonality MemoryDenyWriteExecute NoNewPrivileges \
-    PrivateDevices PrivateTmp PrivateUsers ProcSubset ProtectClock ProtectControlGroups ProtectHome ProtectHostname \
+    OOMPolicy PrivateDevices PrivateTmp PrivateUsers ProcSubset ProtectClock ProtectControlGroups ProtectHome ProtectHostname \
     ProtectKernelLogs ProtectKernelModules ProtectKernelTunables ProtectSystem RemoveIPC Restart RestartSec \
     RestrictAddressFamilies RestrictNamespaces RestrictRealtime RestrictSUIDSGID StartLimitIntervalSec StateDirectory \
     SuccessExitStatus SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStopSec Type UMask WantedBy Wants";
