@@ -33,8 +33,8 @@ pub(crate) fn for_text(text: &str) -> Vec<String> {
 
     // In `[lock.redlock]`, this key applies only to Redis.
     if text.contains("certFile") {
-        let other_stores =
-            "Other stores than Redis need their own table, such as [lock.etcd], with prefix = \"redlock\"";
+        let other_stores = "Other stores than Redis need their own table, such as [lock.etcd], with prefix = \"redlock\", \
+             or \"PATH/redlock\" if a ZooKeeper URL has a path";
         hints.push(format!("{}. {other_stores}", needs_file("certFile")));
     }
 

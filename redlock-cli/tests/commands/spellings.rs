@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use redlock::config::Config;
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 use redlock_testkit::support::Certificates;
 
 use crate::support::{Process, Sandbox, client, config, configured, finish, fleet, listed, redlock};
@@ -334,6 +334,17 @@ fn login_without_a_redis_gets_a_warning() {
         sandbox.write("lock.toml", &config(&[sandbox.nodes()], "username = 'app'\npassword = 'hunter2'"));
 
     assert_only_warned(&file, "username, password in [lock.redlock] have no effect", "unused-setting");
+}
+
+#[test]
+fn quorum_is_not_sent_to_the_table_for_one_node() {
+    let sandboxes = [(); 2].map(|()| Sandbox::new());
+    let memcached = MemcachedServer::start().unwrap();
+    let nodes = [memcached.url(), sandboxes[0].nodes(), sandboxes[1].nodes()];
+
+    let ran = finish(configured(&nodes, "username = 'app'\npassword = 'hunter2'", &["run", "a", "true"]));
+    let ran = ran.exits(0).reports("put a login into each URL");
+    assert!(!ran.stderr.contains("[lock.memcache]"), "{ran}");
 }
 
 #[test]

@@ -41,16 +41,27 @@ pub(super) fn warn(keys: &[&str], nodes: &[NodeConfig]) {
     };
     let what =
         format!("{} in [lock.redlock] {verb} no effect, because none of the nodes is Redis", keys.join(", "));
+    events::preflight_warning("", Code::UnusedSetting.name(), &what, &advice(nodes));
+}
+
+fn advice(nodes: &[NodeConfig]) -> String {
+    const IN_URL: &str = "put a login into each URL, and ask for TLS with its scheme";
+
+    let Some(table) = nodes.iter().find_map(own_table) else {
+        return "a directory needs no login or TLS, so remove them".to_owned();
+    };
+
+    // A table describes one node, so it cannot replace a quorum.
+    if nodes.len() > 1 {
+        return IN_URL.to_owned();
+    }
 
     // The other tables have other defaults, and another prefix would mean other locks.
-    let advice = match nodes.iter().find_map(own_table) {
-        Some(table) => format!(
-            "put a login into the node's URL, and ask for TLS with its scheme; or move the node and these keys to \
-             [lock.{table}], and set the same prefix, expiration and restartGuard there (see docs/store-tables.md)"
-        ),
-        None => "a directory needs no login or TLS, so remove them".to_owned(),
-    };
-    events::preflight_warning("", Code::UnusedSetting.name(), &what, &advice);
+    let path = if table == "zookeeper" { ", after any path of the URL" } else { "" };
+    format!(
+        "{IN_URL}; or move the node and these keys to [lock.{table}], and set the same expiration, restartGuard \
+         and prefix there. That prefix is \"redlock\" unless you have set one{path} (see docs/store-tables.md)"
+    )
 }
 
 /// The table in which the keys would apply to this node.

@@ -1,10 +1,11 @@
 //! Mistakes on ZooKeeper get advice that works.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use redlock::testing::servers::ZooKeeperEnsemble;
 
-use crate::support::{Finished, Sandbox, at, configured, finish, redlock};
+use crate::support::{Finished, Process, Sandbox, at, configured, finish, redlock};
 
 const JOB: &[&str] = &["run", "-w", "20", "a", "true"];
 
@@ -16,6 +17,14 @@ fn with_own_table(ensemble: &ZooKeeperEnsemble, keys: &str, arguments: &[&str]) 
     );
     let file = sandbox.write("lock.toml", &format!("{table}\n{keys}"));
     finish(redlock(arguments).env("REDLOCK_CONFIG", file))
+}
+
+/// Holds the lock `a` until the process is dropped.
+fn hold(urls: &[String]) -> Process {
+    let job = ["run", "-w", "20", "a", "sh", "-c", "echo held; cat"];
+    let mut holder = Process::start(configured(urls, "", &job).stdin(Stdio::piped()));
+    assert_eq!(holder.line(), "held");
+    holder
 }
 
 #[test]
@@ -30,6 +39,31 @@ fn short_sessions_need_a_lower_touch_delay() {
     assert!(!ran.stderr.contains("maxExpiration"), "{ran}");
 
     with_own_table(&ensemble, "touchDelay = '3s'", JOB).exits(0);
+}
+
+#[test]
+fn advised_table_has_the_locks_of_a_url_with_a_path() {
+    const PREFIX: &str = "prefix = \"app/redlock\"";
+    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(40)).start(1).unwrap();
+    let url = format!("{}/app", ensemble.url());
+
+    let refused = finish(configured(std::slice::from_ref(&url), "", &["run", "--ttl", "30s", "a", "true"]));
+    refused.exits(78).reports(&format!("has the same locks with {PREFIX}"));
+
+    let _holder = hold(&[url]);
+    let keys = format!("{PREFIX}\nrestartGuard = true");
+    with_own_table(&ensemble, &keys, &["run", "-w", "2", "-E", "9", "a", "true"]).exits(9);
+}
+
+#[test]
+fn clash_does_not_show_a_path_that_may_be_a_password() {
+    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
+    let url = [format!("{}/hunter2@host", ensemble.url())];
+    let _holder = hold(&url);
+
+    let ran = finish(configured(&url, "prefix = 'redlock/a'", &["run", "-w", "20", "lock", "true"]));
+    let ran = ran.exits(78).reports("is used by another prefix's lock");
+    assert!(!ran.stderr.contains("hunter2"), "{ran}");
 }
 
 #[test]

@@ -76,7 +76,8 @@ fn ambiguous_url(node: &NodeConfig) -> Option<CodedKind> {
          shown, because it may be a password",
         config.address()
     );
-    let advice = "write a slash in a password as %2F, or an `@` in a path as %40";
+    let advice = "write a slash in a password as %2F, or an `@` in a path as %40. If this URL works now, %2F \
+                  moves its locks, so stop all its clients first";
     Some(Code::AmbiguousUrl.warning(what).with_advice(advice))
 }
 

@@ -67,7 +67,8 @@ impl Credentials {
         {
             "; the password looks like a variable that was not expanded"
         } else if is_like_path(password) {
-            "; the password looks like a path: name a file with passwordFile or REDLOCK_PASSWORD_FILE"
+            "; the password looks like a path: name a file with passwordFile or REDLOCK_PASSWORD_FILE, or for \
+             sentinels with sentinelPasswordFile"
         } else if is_like_assignment(password) {
             "; the password looks like KEY=value: give only the value"
         } else {

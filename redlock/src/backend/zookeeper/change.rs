@@ -475,8 +475,9 @@ pub(super) fn too_many_conflicts(shared: &ZooKeeperState) -> NodeError {
 }
 
 pub(super) fn wrong_type(shared: &ZooKeeperState, path: &str) -> NodeError {
+    let znode = shared.config.describe_znode(path);
     let detail = format!(
-        "{path} contains data that this lock did not write, such as another program's data or a lock with \
+        "{znode} contains data that this lock did not write, such as another program's data or a lock with \
          another prefix; set another prefix, give the lock another name, or remove it"
     );
     shared.error(NodeErrorKind::WrongType, detail)

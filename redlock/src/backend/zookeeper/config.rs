@@ -292,6 +292,21 @@ impl ZooKeeperConfig {
         self.masked_address.is_some()
     }
 
+    /// How a message names the znode at this path.
+    pub(super) fn describe_znode<'a>(&self, path: &'a str) -> &'a str {
+        if self.is_masked() { "a znode below the URL's path" } else { path }
+    }
+
+    /// The `prefix` with which `[lock.zookeeper]` has this node's znodes. That table has no path.
+    pub(super) fn describe_table_prefix(&self) -> String {
+        if self.is_masked() {
+            return "the URL's path in front of the prefix".to_owned();
+        }
+
+        let root = format!("{}/{}", self.folder, self.prefix);
+        format!("prefix = {:?}", root.trim_matches('/'))
+    }
+
     /// The session timeout that is requested.
     pub(super) fn requested(&self) -> Duration {
         self.session_timeout.unwrap_or_else(|| self.longest_ttl.saturating_add(self.touch_delay * 2))

@@ -161,9 +161,10 @@ impl ZooKeeperState {
 
         format!(
             "{longer_session}{shorter_locks}; or lower touchDelay from {:?}, but keep it above tickTime x \
-             (syncLimit + 1/2) of the servers plus the latency to them. That key needs [lock.zookeeper], with the \
-             same prefix as now",
-            self.config.touch_delay
+             (syncLimit + 1/2) of the servers plus the latency to them. That key needs [lock.zookeeper], which \
+             has the same locks with {}",
+            self.config.touch_delay,
+            self.config.describe_table_prefix()
         )
     }
 

@@ -8,9 +8,9 @@
 //! well.
 //!
 //! Running clients up to 0.2.10 would take the rename for the loss of all locks, so it must not
-//! happen while one of them may use the folder. They leave no record, but they remove every unused
-//! folder of another clock when they start. The first user therefore creates an empty one, the
-//! *canary*, and a guest renames the folder only while the canary exists.
+//! happen while one of them may hold a lock in the folder. They leave no record, but they remove
+//! every unused folder of another clock when they start. The first user therefore creates an empty
+//! one, the *canary*, and a guest renames the folder only while the canary exists.
 
 use std::path::{Path, PathBuf};
 
