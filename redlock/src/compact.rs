@@ -49,6 +49,23 @@ impl<F: Future> Future for Precompiled<F> {
     }
 }
 
+/// Sorts a short slice, such as one value for each node, in quadratic time. The standard sort
+/// compiles to several kilobytes for each type.
+pub(crate) fn sort_few<T: Ord + Copy>(values: &mut [T]) {
+    sort_few_by_key(values, |&value| value);
+}
+
+/// As [`sort_few`], by a key.
+pub(crate) fn sort_few_by_key<T, K: Ord>(values: &mut [T], key: impl Fn(&T) -> K) {
+    for unsorted in 1..values.len() {
+        let mut index = unsorted;
+        while index > 0 && key(&values[index]) < key(&values[index - 1]) {
+            values.swap(index, index - 1);
+            index -= 1;
+        }
+    }
+}
+
 /// As [`futures::future::join_all`], which compiles two schedulers for each type of future.
 pub(crate) fn join_all<'a, T: Send + 'a>(
     futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
@@ -131,6 +148,20 @@ mod tests {
     use futures::channel::oneshot;
 
     use super::*;
+
+    #[test]
+    fn few_values_are_sorted_as_by_the_standard_sort() {
+        for length in 0..=5 {
+            for digits in 0..4_u32.pow(length) {
+                let mut values: Vec<_> = (0..length).map(|place| digits / 4_u32.pow(place) % 4).collect();
+                let mut expected = values.clone();
+                expected.sort_unstable();
+
+                sort_few(&mut values);
+                assert_eq!(values, expected);
+            }
+        }
+    }
 
     #[test]
     fn outputs_keep_their_order() {

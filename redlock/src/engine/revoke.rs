@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::join_all;
+use crate::compact::{join_all, sort_few};
 use crate::engine::core::ClientState;
 use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
@@ -285,7 +285,7 @@ impl Target {
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();
 
         // A quorum is possible again as soon as fewer than `blocking` tombstones are left.
-        left.sort_unstable();
+        sort_few(&mut left);
         left.into_iter().nth_back(seen.quorum.blocking() - 1)
     }
 

@@ -3,7 +3,7 @@
 //! Such characters are neither rejected nor corrected, because running clients may hold locks under
 //! keys that contain them.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use super::LocksBuilder;
 use crate::backend::common::typos;
@@ -16,13 +16,17 @@ impl LocksBuilder {
     /// The warnings for a report or a strict client, each once. They are logged together with the
     /// other [suspicious](super::suspicious) settings.
     pub(super) fn look_alike_warnings(&self) -> Vec<Finding> {
-        let mut warnings = BTreeMap::new();
+        let mut seen = BTreeSet::new();
+        let mut warnings = Vec::new();
         for node in self.node_configs() {
             for warning in node.location().into_iter().filter_map(|(setting, text)| finding(setting, text)) {
-                warnings.insert(warning.to_string(), warning.about(None));
+                let is_new = seen.insert(warning.to_string());
+                if is_new {
+                    warnings.push(warning.about(None));
+                }
             }
         }
-        warnings.into_values().collect()
+        warnings
     }
 }
 

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::compact::sort_few;
 use crate::engine::core::ClientState;
 use crate::engine::hold::local_queue::LockKind;
 use crate::engine::query::inspect::inspect;
@@ -73,7 +74,7 @@ impl Lock {
 
 fn sorted_addresses(client: &ClientState) -> Vec<&str> {
     let mut addresses: Vec<&str> = client.driver.nodes().iter().map(|node| node.address()).collect();
-    addresses.sort_unstable();
+    sort_few(&mut addresses);
     addresses
 }
 

@@ -13,6 +13,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::compact::sort_few;
 use crate::engine::fleet::voting::rejection::same_server;
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
@@ -165,7 +166,7 @@ impl Readiness {
         waits.extend(self.waits_of_unhindered());
 
         // A quorum of n nodes is ready after the n-th shortest wait.
-        waits.sort_unstable();
+        sort_few(&mut waits);
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 

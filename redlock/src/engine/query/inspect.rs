@@ -14,6 +14,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::compact::sort_few;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::{RejectedReply, ReplyStatus};
 use crate::id::LockName;
@@ -152,7 +153,7 @@ impl LockView {
             return Some(0);
         }
 
-        counts.sort_unstable();
+        sort_few(&mut counts);
         Some(counts[(counts.len() - 1) / 2])
     }
 

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use futures::future::BoxFuture;
 use tokio::sync::{MutexGuard, Notify, watch};
 
 use super::map::{Slots, View};
@@ -59,9 +60,11 @@ impl ClusterState {
         matches!(&*self.view.borrow(), View::Known(map) if map.members.is_same_store(members))
     }
 
-    pub(super) async fn read_slots(&self, member: &Endpoint) -> Result<Slots, Failure> {
-        let addresses = self.dialer.resolve(member).await?;
-        self.read_slots_at(member, addresses).await
+    pub(super) fn read_slots<'a>(&'a self, member: &'a Endpoint) -> BoxFuture<'a, Result<Slots, Failure>> {
+        Box::pin(async move {
+            let addresses = self.dialer.resolve(member).await?;
+            self.read_slots_at(member, addresses).await
+        })
     }
 
     /// Like [`read_slots_at`](Self::read_slots_at), but first waits for any running attempt to
@@ -81,27 +84,29 @@ impl ClusterState {
     }
 
     /// As [`read_slots`](Self::read_slots), for a name that is resolved already.
-    pub(super) async fn read_slots_at(
-        &self,
-        member: &Endpoint,
+    pub(super) fn read_slots_at<'a>(
+        &'a self,
+        member: &'a Endpoint,
         addresses: Vec<SocketAddr>,
-    ) -> Result<Slots, Failure> {
-        let config = self.config.at(member);
-        let query = self.queries.send_to(
-            &config,
-            &self.dialer,
-            addresses.clone(),
-            "CLUSTER",
-            Vec::new(),
-            vec!["SLOTS".into()],
-        );
-        let (_, frame) = query.await?;
-        let slots = Slots::read(&frame, member)?;
+    ) -> BoxFuture<'a, Result<Slots, Failure>> {
+        Box::pin(async move {
+            let config = self.config.at(member);
+            let query = self.queries.send_to(
+                &config,
+                &self.dialer,
+                addresses.clone(),
+                "CLUSTER",
+                Vec::new(),
+                vec!["SLOTS".into()],
+            );
+            let (_, frame) = query.await?;
+            let slots = Slots::read(&frame, member)?;
 
-        if !self.is_current_cluster(&slots.members) {
-            self.dialer.confirm(member, &addresses).await?;
-        }
-        Ok(slots)
+            if !self.is_current_cluster(&slots.members) {
+                self.dialer.confirm(member, &addresses).await?;
+            }
+            Ok(slots)
+        })
     }
 }
 

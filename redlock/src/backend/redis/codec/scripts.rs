@@ -31,6 +31,7 @@
 mod assemble;
 mod hashes;
 
+use std::fmt::Display;
 use std::sync::OnceLock;
 
 use super::readers::{self, Action};
@@ -381,37 +382,48 @@ impl<'a> Guard<'a> {
 
 /// The constants that the scripts share with the Rust code.
 fn rust_constants() -> Constants {
-    let with_id = |code| format!("id + {code}");
-    vec![
-        ("ID_STEP", call_id::STEP.to_string()),
+    let codes = [
+        ("DONE", code::DONE),
+        ("HELD", code::HELD),
+        ("MISSING", code::MISSING),
+        ("STALE", code::STALE),
+        ("EXHAUSTED", code::EXHAUSTED),
+        ("QUARANTINED", code::QUARANTINED),
+        ("QUEUED", code::QUEUED),
+        ("AFTER_WRITER", code::AFTER_WRITER),
+        ("UNMARKED", code::UNMARKED),
+    ];
+    let numbers: &[(_, &dyn Display)] = &[
+        ("ID_STEP", &call_id::STEP),
+        ("ALL_DONE", &code::ALL_DONE),
+        ("RUN_OF_ROWS", &(Run::Rows as u8)),
+        ("RUN_OF_RELEASES", &(Run::Releases as u8)),
+        ("TICKET_LENGTH", &Ticket::BYTES),
+        ("MAX_ENTRIES", &QueuePlace::MAX_ENTRIES),
+        ("LEAD", &QueuePlace::LEAD),
+        ("MAX_OVERFLOW", &QueuePlace::MAX_OVERFLOW),
+        ("MAX_ENTRY_MILLIS", &QueuePlace::MAX_LIFETIME.as_millis()),
+        ("SHARED_HEADER_LENGTH", &readers::HEADER.len()),
+        ("MAX_READERS", &ReaderEntry::MAX_PER_NAME),
+        ("ACQUIRE", &(Action::Acquire as u8)),
+        ("EXTEND", &(Action::Extend as u8)),
+        ("RESTORE", &(Action::Restore as u8)),
+        ("RAISE", &(Action::Raise as u8)),
+        ("REVOKE", &(Action::Revoke as u8)),
+    ];
+
+    let mut constants = vec![
         ("MARKER_KEY", quoted(keys::MARKER)),
         ("TOP_KEY", quoted(keys::TOP)),
-        ("DONE", with_id(code::DONE)),
-        ("HELD", with_id(code::HELD)),
-        ("MISSING", with_id(code::MISSING)),
-        ("STALE", with_id(code::STALE)),
-        ("EXHAUSTED", with_id(code::EXHAUSTED)),
-        ("QUARANTINED", with_id(code::QUARANTINED)),
-        ("QUEUED", with_id(code::QUEUED)),
-        ("AFTER_WRITER", with_id(code::AFTER_WRITER)),
-        ("ALL_DONE", code::ALL_DONE.to_string()),
-        ("RUN_OF_ROWS", (Run::Rows as u8).to_string()),
-        ("RUN_OF_RELEASES", (Run::Releases as u8).to_string()),
-        ("TICKET_LENGTH", Ticket::BYTES.to_string()),
-        ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
-        ("LEAD", QueuePlace::LEAD.to_string()),
-        ("MAX_OVERFLOW", QueuePlace::MAX_OVERFLOW.to_string()),
-        ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
-        ("UNMARKED", with_id(code::UNMARKED)),
         ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
-        ("SHARED_HEADER_LENGTH", readers::HEADER.len().to_string()),
-        ("MAX_READERS", ReaderEntry::MAX_PER_NAME.to_string()),
-        ("ACQUIRE", (Action::Acquire as u8).to_string()),
-        ("EXTEND", (Action::Extend as u8).to_string()),
-        ("RESTORE", (Action::Restore as u8).to_string()),
-        ("RAISE", (Action::Raise as u8).to_string()),
-        ("REVOKE", (Action::Revoke as u8).to_string()),
-    ]
+    ];
+    for (name, code) in codes {
+        constants.push((name, format!("id + {code}")));
+    }
+    for (name, number) in numbers {
+        constants.push((name, number.to_string()));
+    }
+    constants
 }
 
 fn quoted(text: &str) -> String {

@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use fred::types::Value;
+use futures::future::BoxFuture;
 
 use super::query_timeout;
 use super::warnings::{Risk, warn};
@@ -74,23 +75,25 @@ pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -
 
 /// Connects and requests acknowledgements once. Returns the connection, or logs a warning and
 /// returns `None`.
-pub(super) async fn request_on_new_connection(
-    state: &NodeState,
-    master: &RedisConfig,
-) -> Option<ConnectionGuard> {
-    let failure = match Box::pin(connect_and_send_wait(state, master)).await {
-        Ok(opened) => return Some(opened),
-        Err(failure) => failure,
-    };
+pub(super) fn request_on_new_connection<'a>(
+    state: &'a NodeState,
+    master: &'a RedisConfig,
+) -> BoxFuture<'a, Option<ConnectionGuard>> {
+    Box::pin(async move {
+        let failure = match Box::pin(connect_and_send_wait(state, master)).await {
+            Ok(opened) => return Some(opened),
+            Err(failure) => failure,
+        };
 
-    if failure.cause == Cause::NoPermission {
-        give_up(state, Risk::WaitDenied);
-    } else if failure.kind == NodeErrorKind::Unsupported {
-        give_up(state, Risk::WaitFails(failure.detail));
-    } else {
-        warn(state, Risk::WaitFails(failure.detail));
-    }
-    None
+        if failure.cause == Cause::NoPermission {
+            give_up(state, Risk::WaitDenied);
+        } else if failure.kind == NodeErrorKind::Unsupported {
+            give_up(state, Risk::WaitFails(failure.detail));
+        } else {
+            warn(state, Risk::WaitFails(failure.detail));
+        }
+        None
+    })
 }
 
 /// Lets renewals proceed without waiting for acknowledgements, until a later `WAIT` succeeds.

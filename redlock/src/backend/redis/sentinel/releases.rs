@@ -15,7 +15,7 @@ use std::mem::take;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::{FutureExt as _, join, select_ok};
+use futures::future::{BoxFuture, FutureExt as _, join, select_ok};
 use tokio::sync::Notify;
 
 use super::confirm::confirm_writes;
@@ -233,29 +233,31 @@ async fn select_database(state: &NodeState, connection: &Connection) -> Result<(
 }
 
 /// Sends the oldest `count` releases on this connection, and removes those that have run.
-async fn repeat(
-    state: &NodeState,
-    connection: &Connection,
-    hashes: &Hashes,
-    open: &mut VecDeque<SentWrite>,
+fn repeat<'a>(
+    state: &'a NodeState,
+    connection: &'a Connection,
+    hashes: &'a Hashes,
+    open: &'a mut VecDeque<SentWrite>,
     mut count: usize,
-) -> Result<(), Failure> {
-    while count > 0 {
-        let window = count.min(WINDOW);
-        let mut calls = Vec::new();
-        for sent in open.range(..window) {
-            calls.push(send(state, connection, hashes, &sent.write));
-        }
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        while count > 0 {
+            let window = count.min(WINDOW);
+            let mut calls = Vec::new();
+            for sent in open.range(..window) {
+                calls.push(send(state, connection, hashes, &sent.write));
+            }
 
-        let are_final = state.dialer.step("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
-        if are_final.contains(&false) {
-            return Err(Failure::new(NodeErrorKind::NotReady, "the server has not run all releases"));
-        }
+            let are_final = state.dialer.step("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
+            if are_final.contains(&false) {
+                return Err(Failure::new(NodeErrorKind::NotReady, "the server has not run all releases"));
+            }
 
-        open.drain(..window);
-        count -= window;
-    }
-    Ok(())
+            open.drain(..window);
+            count -= window;
+        }
+        Ok(())
+    })
 }
 
 /// Repeats a write, sending it when first polled. Returns `true` if it has run or was refused

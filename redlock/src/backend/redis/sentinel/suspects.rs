@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{join, pending};
+use futures::future::{BoxFuture, join, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
@@ -69,29 +69,35 @@ async fn run_round(state: &NodeState, master: &Endpoint) {
 
 /// Asks every sentinel whether it is failing this master over. Records replies as they arrive, so a
 /// hung sentinel does not delay the others.
-pub(super) async fn query_sentinels(state: &NodeState, master: &Endpoint, suspects: &[Endpoint]) {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return };
+pub(super) fn query_sentinels<'a>(
+    state: &'a NodeState,
+    master: &'a Endpoint,
+    suspects: &'a [Endpoint],
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return };
 
-    let mut queries = FuturesUnordered::new();
-    for (index, sentinel) in sentinels.iter().enumerate() {
-        let query = within_running_time(state, query_one(state, master_name, sentinel, true));
-        queries.push(async move { (index, query.await) });
-    }
-
-    let mut reports_by_suspect = vec![vec![SentinelReport::Pending; sentinels.len()]; suspects.len()];
-    let mut waited = Duration::ZERO;
-    while !queries.is_empty() {
-        let tick_start = state.env.now();
-        let ended = within(&*state.env, TICK, queries.next()).await.flatten();
-        waited += state.env.now().saturating_since(tick_start).min(MAX_TICK);
-
-        for (suspect, reports) in suspects.iter().zip(&mut reports_by_suspect) {
-            if let Some((index, result)) = &ended {
-                reports[*index] = report_of_query(result.as_ref(), master, suspect);
-            }
-            state.failover.master().replicas.record_sentinels(suspect, reports, waited);
+        let mut queries = FuturesUnordered::new();
+        for (index, sentinel) in sentinels.iter().enumerate() {
+            let query = within_running_time(state, query_one(state, master_name, sentinel, true));
+            queries.push(async move { (index, query.await) });
         }
-    }
+
+        let mut reports_by_suspect = vec![vec![SentinelReport::Pending; sentinels.len()]; suspects.len()];
+        let mut waited = Duration::ZERO;
+        while !queries.is_empty() {
+            let tick_start = state.env.now();
+            let ended = within(&*state.env, TICK, queries.next()).await.flatten();
+            waited += state.env.now().saturating_since(tick_start).min(MAX_TICK);
+
+            for (suspect, reports) in suspects.iter().zip(&mut reports_by_suspect) {
+                if let Some((index, result)) = &ended {
+                    reports[*index] = report_of_query(result.as_ref(), master, suspect);
+                }
+                state.failover.master().replicas.record_sentinels(suspect, reports, waited);
+            }
+        }
+    })
 }
 
 /// Converts the result of a query to a sentinel into a report. `result` is `None` after a timeout.

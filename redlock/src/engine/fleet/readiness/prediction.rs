@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Obstacle, ObstacleKind};
+use crate::compact::sort_few;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
@@ -123,7 +124,7 @@ impl FleetSnapshot {
             }
         }
 
-        deadlines.sort_unstable();
+        sort_few(&mut deadlines);
         deadlines
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::compact::join_all;
+use crate::compact::{join_all, sort_few_by_key};
 use crate::engine::dispatch::reply_within;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::engine::settings::Settings;
@@ -118,25 +118,27 @@ pub(crate) async fn run_on_probed(
 }
 
 /// Like [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
-pub(crate) async fn run_on_one(
-    env: &Arc<dyn Env>,
-    nodes: &[Arc<dyn Node>],
+pub(crate) fn run_on_one<'a>(
+    env: &'a Arc<dyn Env>,
+    nodes: &'a [Arc<dyn Node>],
     index: usize,
-    identity: &Identity,
+    identity: &'a Identity,
     criteria: Criteria,
-) -> Report {
-    let (mut examined, costs) =
-        examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+) -> BoxFuture<'a, Report> {
+    Box::pin(async move {
+        let (mut examined, costs) =
+            examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
 
-    // The other nodes are not contacted. Their entries only supply their clocks.
-    for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
-        let reading = other.clock();
-        let clock = if other.abilities().settable_clock { reading } else { None };
-        let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
-        examined.push(ExaminedNode::new(&**other, reply));
-    }
+        // The other nodes are not contacted. Their entries only supply their clocks.
+        for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
+            let reading = other.clock();
+            let clock = if other.abilities().settable_clock { reading } else { None };
+            let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
+            examined.push(ExaminedNode::new(&**other, reply));
+        }
 
-    report(&examined, costs, criteria).about(nodes[index].address())
+        report(&examined, costs, criteria).about(nodes[index].address())
+    })
 }
 
 /// Like [`run_on_probed`], but for read-only connections, which skip the `trust_aof` checks when
@@ -217,7 +219,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let env = &driver.env;
         let nodes = driver.nodes();
         let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
-        probes.sort_unstable_by_key(|&(node, _)| node);
+        sort_few_by_key(&mut probes, |&(node, _)| node);
         let identities = probes.into_iter().map(|(_, reply)| reply).collect();
         let (examined, costs) = examine(env, nodes, identities, criteria).await;
         let outlooks = examined.iter().map(|node| Outlook::of(node, &examined, criteria)).collect();

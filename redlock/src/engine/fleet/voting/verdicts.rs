@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::voting::rejection;
@@ -137,26 +139,32 @@ impl Driver {
 
     /// Waits for new servers to be checked, if their grants could have completed a quorum in this
     /// round. Returns whether another round is worthwhile.
-    pub(crate) async fn await_new_servers(&self, round: &[NodeReport], deadline: Instant) -> bool {
-        let mut unvetted = Vec::new();
-        let mut may_grant = 0;
-        for (node, report) in round.iter().enumerate() {
-            match &report.vote {
-                NodeVote::Granted | NodeVote::Pending => may_grant += 1,
-                NodeVote::Failed(error) if rejection::awaits_vetting(error) => unvetted.push(node),
-                NodeVote::Failed(_) | NodeVote::Refused(_) => {}
+    pub(crate) fn await_new_servers<'a>(
+        &'a self,
+        round: &'a [NodeReport],
+        deadline: Instant,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let mut unvetted = Vec::new();
+            let mut may_grant = 0;
+            for (node, report) in round.iter().enumerate() {
+                match &report.vote {
+                    NodeVote::Granted | NodeVote::Pending => may_grant += 1,
+                    NodeVote::Failed(error) if rejection::awaits_vetting(error) => unvetted.push(node),
+                    NodeVote::Failed(_) | NodeVote::Refused(_) => {}
+                }
             }
-        }
 
-        // Do not wait unless the round is short of a quorum, and the unvetted servers could make up
-        // the difference.
-        let needed = self.quorum.size().saturating_sub(may_grant);
-        if needed == 0 || needed > unvetted.len() {
-            return false;
-        }
+            // Do not wait unless the round is short of a quorum, and the unvetted servers could make up
+            // the difference.
+            let needed = self.quorum.size().saturating_sub(may_grant);
+            if needed == 0 || needed > unvetted.len() {
+                return false;
+            }
 
-        self.env.sleep_until(self.env.now().saturating_add(MIN_PAUSE)).await;
-        self.await_vetting(&unvetted, needed, deadline).await
+            self.env.sleep_until(self.env.now().saturating_add(MIN_PAUSE)).await;
+            self.await_vetting(&unvetted, needed, deadline).await
+        })
     }
 
     /// Waits until `needed` of these nodes are vetted. Returns whether they are by the deadline.

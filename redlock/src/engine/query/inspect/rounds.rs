@@ -21,17 +21,23 @@ const MAX_SKIPS: usize = 2;
 
 /// Inspects a lock, and waits for every node even if the result is already certain. Reports use
 /// this to show all nodes. Revocations use it to find the nodes that still need a tombstone.
-pub(crate) async fn inspect_all_nodes(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    let inspection = async {
-        let validator = driver.query_validator(Purpose::Query);
-        let started = driver.time_round();
-        let replies = driver.inspect(&name, timeout, |_| false).await;
+pub(crate) fn inspect_all_nodes(
+    driver: &Driver,
+    name: LockName,
+    timeout: Duration,
+) -> BoxFuture<'_, LockView> {
+    Box::pin(async move {
+        let inspection = async {
+            let validator = driver.query_validator(Purpose::Query);
+            let started = driver.time_round();
+            let replies = driver.inspect(&name, timeout, |_| false).await;
 
-        let view = view(driver, name, replies, &validator);
-        log::log_view(driver, started, &view);
-        view
-    };
-    driver.with_capacity(Rank::Query, Box::pin(inspection)).await
+            let view = view(driver, name, replies, &validator);
+            log::log_view(driver, started, &view);
+            view
+        };
+        driver.with_capacity(Rank::Query, Box::pin(inspection)).await
+    })
 }
 
 /// Inspects a name on every node, and returns as soon as the holder is certain.

@@ -11,6 +11,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::{IO_THREADS, REPAIR_LIMIT, dropped_commands};
+use crate::compact::sort_few;
 use crate::id::Readable;
 use crate::node::{
     Cause, Code, CodedKind, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity,
@@ -110,7 +111,7 @@ fn checks<'a>() -> Vec<Check<'a>> {
 /// The settings that any check reads, each of them once.
 pub(super) fn needed_settings() -> Vec<&'static str> {
     let mut names: Vec<_> = checks().into_iter().flat_map(|(_, settings)| settings).copied().collect();
-    names.sort_unstable();
+    sort_few(&mut names);
     names.dedup();
     names
 }

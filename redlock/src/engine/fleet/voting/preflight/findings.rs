@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, FindingKind, offsets};
+use crate::compact::{sort_few, sort_few_by_key};
 use crate::node::{
     ClockReading, Code, CodedKind, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
 };
@@ -270,7 +271,7 @@ impl MedianClock {
             return None;
         }
 
-        clocks.sort_unstable_by_key(ClockReading::middle);
+        sort_few_by_key(&mut clocks, ClockReading::middle);
         Some(Self { median: clocks[clocks.len() / 2] })
     }
 
@@ -294,7 +295,7 @@ impl MedianClock {
 /// Compares the median round trip with the node timeout. `None` if no round trip was measured.
 fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
     let mut round_trips = examination.round_trips.clone();
-    round_trips.sort_unstable();
+    sort_few(&mut round_trips);
     let median = *round_trips.get(round_trips.len() / 2)?;
 
     let timeout = criteria.node_timeout;
