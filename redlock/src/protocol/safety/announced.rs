@@ -6,7 +6,8 @@
 //!
 //! Different ids alone prove nothing. Sentinels report a restarted master's former run id for up to
 //! 10 s, and a slot map is out of date after a Cluster was recreated. A server is therefore refused
-//! only if the evidence rules these out. Without evidence, it is used.
+//! only if the evidence rules these out. Without evidence, it is used, unless its address has led
+//! to a refused server since it was last confirmed.
 
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ use std::time::Duration;
 const UPTIME_ROUNDING: Duration = Duration::from_secs(1);
 /// How long a reply of the master may take until a sentinel has processed it.
 const REPLY_DELAY: Duration = Duration::from_secs(1);
+/// How long a Cluster may take to replace a dead master. Its default node timeout is 15 s.
+const FAILOVER_TIME: Duration = Duration::from_secs(60);
 
 /// Whether a server is the announced one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +50,8 @@ pub(crate) struct ReachedMaster<'a> {
     pub(crate) known_for: Duration,
     /// Whether this address has led this client to the announced server before.
     pub(crate) was_confirmed: bool,
+    /// Whether this client has refused a server at this address, and confirmed none since.
+    pub(crate) was_refused: bool,
 }
 
 /// What one sentinel has last seen at the address that it announces.
@@ -75,6 +80,11 @@ impl ReachedMaster<'_> {
         }
         if count(Recognition::Confirmed) > objections {
             return Recognition::Confirmed;
+        }
+
+        // A stranger must not be admitted just because it has restarted.
+        if self.was_refused {
+            return Recognition::Doubtful;
         }
         if objections > 0 { Recognition::Disputed } else { Recognition::Unknown }
     }
@@ -116,6 +126,9 @@ pub(crate) struct ReachedMember<'a> {
     pub(crate) was_confirmed: bool,
     /// Whether the announced address is a loopback address.
     pub(crate) is_loopback: bool,
+    /// The time since this client first refused a server at this address, unless it has accepted
+    /// one since.
+    pub(crate) refused_for: Option<Duration>,
 }
 
 /// Whether a server runs as a member of a Cluster.
@@ -155,10 +168,16 @@ impl ReachedMember<'_> {
         if have_common_id(announced, latest) { self.refusal() } else { Recognition::Unknown }
     }
 
+    /// Judges a disputed server if no seed has replied. That silence must not admit a stranger.
+    pub(crate) fn without_seeds(&self) -> Recognition {
+        if self.refused_for.is_some() { Recognition::Doubtful } else { Recognition::Disputed }
+    }
+
     fn refusal(&self) -> Recognition {
         // Another server may have got the address of a dead master, which a failover will replace.
         // That happens to the address of a pod, but hardly to a loopback address.
-        if self.was_confirmed || !self.is_loopback { Recognition::Doubtful } else { Recognition::Stranger }
+        let is_lasting = self.is_loopback || self.refused_for.is_some_and(|time| time >= FAILOVER_TIME);
+        if is_lasting && !self.was_confirmed { Recognition::Stranger } else { Recognition::Doubtful }
     }
 }
 
@@ -180,6 +199,16 @@ mod tests {
         was_promoted: false,
         known_for: Duration::ZERO,
         was_confirmed: false,
+        was_refused: false,
+    };
+
+    /// A server outside any Cluster, at an address that is new to the client.
+    const STANDALONE: ReachedMember<'_> = ReachedMember {
+        mode: ClusterMode::Disabled,
+        ids: &[],
+        was_confirmed: false,
+        is_loopback: false,
+        refused_for: None,
     };
 
     const SAME: Sighting<'_> = Sighting { run_id: Some("ours"), age: SECOND, is_remote_loopback: false };
@@ -225,6 +254,28 @@ mod tests {
     }
 
     #[test]
+    fn refused_address_needs_a_confirmation() {
+        let master = ReachedMaster { was_refused: true, ..MASTER };
+        for sightings in [&[][..], &[STALE], &[OTHER, SAME]] {
+            assert_eq!(master.recognize(sightings), Doubtful, "{sightings:?}");
+        }
+        assert_eq!(master.recognize(&[SAME, STALE]), Confirmed);
+
+        assert_eq!(STANDALONE.without_seeds(), Disputed);
+        assert_eq!(
+            ReachedMember { refused_for: Some(Duration::ZERO), ..STANDALONE }.without_seeds(),
+            Doubtful
+        );
+    }
+
+    #[test]
+    fn mismatch_in_a_cluster_becomes_an_error_after_a_minute() {
+        let after = |time| ReachedMember { refused_for: Some(time), ..STANDALONE }.recognize(&[], None);
+        assert_eq!(after(59 * SECOND), Doubtful);
+        assert_eq!(after(60 * SECOND), Stranger);
+    }
+
+    #[test]
     fn most_sentinels_must_object() {
         for (sightings, expected) in [
             (&[PROOF, PROOF, SAME][..], Stranger),
@@ -259,7 +310,7 @@ mod tests {
             ("another Cluster", Enabled, "xy", "ab", Some("bc"), Stranger),
             ("standalone", Disabled, "", "ab", None, Stranger),
         ] {
-            let member = ReachedMember { mode, ids: &ids(own), was_confirmed: false, is_loopback: true };
+            let member = ReachedMember { mode, ids: &ids(own), is_loopback: true, ..STANDALONE };
             assert_eq!(member.recognize(&ids(announced), latest.map(ids).as_deref()), expected, "{case}");
         }
     }
@@ -267,7 +318,7 @@ mod tests {
     #[test]
     fn stranger_at_an_address_that_may_be_reused_may_pass() {
         for (was_confirmed, is_loopback) in [(true, true), (true, false), (false, false)] {
-            let member = ReachedMember { mode: ClusterMode::Disabled, ids: &[], was_confirmed, is_loopback };
+            let member = ReachedMember { was_confirmed, is_loopback, ..STANDALONE };
             assert_eq!(member.recognize(&[], None), Doubtful, "{member:?}");
         }
     }

@@ -4,7 +4,7 @@
 //! The ids come from `CLUSTER SLOTS`. Unlike `CLUSTER MYID`, it needs no further permission.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use fred::interfaces::Resp3Frame;
 use futures::StreamExt as _;
@@ -17,6 +17,8 @@ use super::state::ClusterState;
 use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::session::state::{MemberCheck, Session};
+use crate::env::lock;
+use crate::id::Instant;
 use crate::node::{Cause, Code, CodedKind, NodeErrorKind, is_this_machine};
 use crate::protocol::safety::announced::{ClusterMode, ReachedMember, Recognition};
 
@@ -32,11 +34,17 @@ pub(super) struct MemberIdentity {
     /// The Cluster owns its masters, so they must not own it in turn.
     cluster: Weak<ClusterState>,
     is_confirmed: AtomicBool,
+    /// Since when every server at this address has been refused.
+    refused_since: Mutex<Option<Instant>>,
 }
 
 impl MemberIdentity {
     pub(super) fn new(cluster: &Arc<ClusterState>) -> Self {
-        Self { cluster: Arc::downgrade(cluster), is_confirmed: AtomicBool::new(false) }
+        Self {
+            cluster: Arc::downgrade(cluster),
+            is_confirmed: AtomicBool::new(false),
+            refused_since: Mutex::new(None),
+        }
     }
 }
 
@@ -73,18 +81,25 @@ impl MemberCheck for MemberIdentity {
                 _ => ClusterMode::Unclear,
             };
             let own = slots.and_then(Result::ok).map(|slots| slots.members).unwrap_or_default();
+
+            let now = cluster.env.now();
+            let refused_since = *lock(&self.refused_since);
             let member = ReachedMember {
                 mode,
                 ids: own.ids(),
                 was_confirmed: self.is_confirmed(),
                 is_loopback: is_this_machine(&address.host),
+                refused_for: refused_since.map(|since| now.saturating_since(since)),
             };
 
             let mut recognition = member.recognize(announced.ids(), None);
             if recognition == Recognition::Disputed {
-                let latest = ask_seeds(&cluster, &address).await;
-                recognition = member.recognize(announced.ids(), latest.as_ref().map(Members::ids));
+                recognition = match ask_seeds(&cluster, &address).await {
+                    Some(latest) => member.recognize(announced.ids(), Some(latest.ids())),
+                    None => member.without_seeds(),
+                };
             }
+            *lock(&self.refused_since) = recognition.is_refused().then_some(refused_since.unwrap_or(now));
 
             let kind = match recognition {
                 Recognition::Confirmed => {

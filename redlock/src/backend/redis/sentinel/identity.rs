@@ -92,6 +92,8 @@ pub(super) struct MasterIdentity {
     reached: Option<(String, Instant)>,
     /// The run id that the sentinels have last confirmed.
     confirmed: Option<String>,
+    /// Whether a server has been refused since then.
+    was_refused: bool,
 }
 
 impl MasterIdentity {
@@ -106,6 +108,7 @@ impl MasterIdentity {
             was_promoted: server.was_promoted,
             known_for: now.saturating_since(*first_reached),
             was_confirmed: self.confirmed.is_some(),
+            was_refused: self.was_refused,
         };
         let sightings: Vec<_> = self
             .descriptions
@@ -114,6 +117,7 @@ impl MasterIdentity {
             .collect();
 
         let recognition = master.recognize(&sightings);
+        self.was_refused = recognition.is_refused();
         if recognition == Recognition::Confirmed {
             self.confirmed = Some(server.run_id.clone());
         }

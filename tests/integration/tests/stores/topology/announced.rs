@@ -157,6 +157,22 @@ fn stranger_at_a_members_address_is_refused() {
 }
 
 #[test]
+fn stranger_stays_refused_while_no_seed_replies() {
+    let cluster = RedisCluster::start(1).unwrap();
+    let other = RedisCluster::start(1).unwrap();
+    announce(cluster.master(0), other.master(0).port());
+    let node = start(of_cluster(&cluster));
+    let refusal = || block_on(Arc::clone(&node).probe()).unwrap_err();
+    assert_eq!(refusal().kind, NodeErrorKind::Foreign);
+
+    cluster.master(0).command(&["ACL", "SETUSER", "default", "-cluster|slots"]).unwrap();
+
+    eventually("a new connection is judged without the seed", || refusal().kind == NodeErrorKind::NotReady);
+    assert!(!is_granted(&acquire(&node, "job", 1)));
+    assert_eq!(other.master(0).lock_keys().unwrap(), [""; 0]);
+}
+
+#[test]
 fn member_behind_a_proxy_is_used_even_if_it_hides_its_slots() {
     let cluster = steady_cluster(RedisCluster::start(2).unwrap());
     let proxy = balancer(vec![cluster.master(0).address()]);
