@@ -22,7 +22,7 @@
 //! | a lock with a wait queue | about every 1.75 s, or after 64 round trips if that is longer, but within 8 s | the [acquire interval](LocksBuilder::acquire_interval) and two round trips, at most 250 ms |
 //! | a semaphore with a wait queue | for at most a tenth of the time | about three round trips, capped at one round trip plus 52 ms |
 //! | without a wait queue | whenever its handoffs end | the same |
-//! | without a wait queue | after an abandoned [step](crate::Held::step) | the acquire interval and three round trips, at most 250 ms |
+//! | without a wait queue, and any semaphore | after an abandoned [step](crate::Held::step) | the acquire interval and three round trips, at most 250 ms |
 //!
 //! Unless the process is overloaded, short wait limits shrink a gap, down to about two round trips.
 //! Several busy processes leave only one round trip. Other libraries then need a short retry delay.

@@ -20,7 +20,7 @@ pub(super) struct DelayedRelease {
     pub(super) renewal: Arc<Renewal>,
     pub(super) ticket: Option<RenewalTicket>,
     pub(super) enqueued: Option<Enqueued>,
-    /// How often other processes poll for the lock. `None` if they have a wait queue.
+    /// How often other processes poll for the lock. `None` if a wait queue gives them their turn.
     pub(super) poll_interval: Option<Duration>,
 }
 

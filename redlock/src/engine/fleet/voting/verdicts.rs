@@ -155,8 +155,8 @@ impl Driver {
                 }
             }
 
-            // Do not wait unless the round is short of a quorum, and the unvetted servers could make up
-            // the difference.
+            // Do not wait unless the round is short of a quorum, and the unvetted servers could
+            // make up the difference.
             let needed = self.quorum.size().saturating_sub(may_grant);
             if needed == 0 || needed > unvetted.len() {
                 return false;

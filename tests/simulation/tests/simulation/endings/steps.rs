@@ -221,6 +221,20 @@ fn worker_that_abandons_its_step_makes_way_without_a_wait_queue() {
 }
 
 #[test]
+fn abandoned_step_of_a_permit_leaves_a_gap_for_callers_that_do_not_queue() {
+    let world = World::new(3);
+    let [client, other] = [(); 2].map(|()| world.client());
+    let permit = world.within(SECOND, client.locks.semaphore(NAME, 1).acquire()).unwrap();
+
+    drop(permit.step(LONGEST));
+    drop(permit);
+    let _retry = client.env.run(client.locks.semaphore(NAME, 1).acquire());
+
+    world.sim.advance(LONGEST + 10 * MS);
+    assert!(world.within(SECOND, other.locks.semaphore(NAME, 1).try_acquire()).unwrap().is_some());
+}
+
+#[test]
 fn delayed_release_outlives_its_client() {
     let world = World::new(3);
     let client = world.client();
