@@ -125,31 +125,29 @@ impl Provider {
 
     /// Calls the provider. Each poll runs on a helper thread, so a provider that blocks cannot
     /// delay renewals. No thread is occupied while the provider's future is pending.
-    pub(crate) fn fetch<'a>(
-        &'a self,
-        server: &'a str,
-        env: &'a Arc<dyn Env>,
-        threads: &'a ProviderThreads,
-    ) -> BoxFuture<'a, Result<Credentials, String>> {
-        Box::pin(async move {
-            let callback = Arc::clone(&self.0);
-            let server = server.to_owned();
-            let future = async move { (callback.0)(server).await }.boxed();
-            let mut call = Call { future: Some(future), env: Arc::clone(env) };
-            let wakeup = Arc::new(Wakeup::default());
+    pub(crate) async fn fetch(
+        &self,
+        server: &str,
+        env: &Arc<dyn Env>,
+        threads: &ProviderThreads,
+    ) -> Result<Credentials, String> {
+        let callback = Arc::clone(&self.0);
+        let server = server.to_owned();
+        let future = async move { (callback.0)(server).await }.boxed();
+        let mut call = Call { future: Some(future), env: Arc::clone(env) };
+        let wakeup = Arc::new(Wakeup::default());
 
-            loop {
-                let waker = Waker::from(Arc::clone(&wakeup));
-                let poll = move || Some((call.poll(&waker)?, call));
-                call = match threads.run(&**env, poll).await.flatten() {
-                    Some((Poll::Ready(result), _)) => return result,
-                    Some((Poll::Pending, call)) => call,
-                    None => return Err("it panicked".to_owned()),
-                };
+        loop {
+            let waker = Waker::from(Arc::clone(&wakeup));
+            let poll = move || Some((call.poll(&waker)?, call));
+            call = match threads.run(&**env, poll).await.flatten() {
+                Some((Poll::Ready(result), _)) => return result,
+                Some((Poll::Pending, call)) => call,
+                None => return Err("it panicked".to_owned()),
+            };
 
-                wakeup.0.notified().await;
-            }
-        })
+            wakeup.0.notified().await;
+        }
     }
 }
 

@@ -51,18 +51,29 @@ impl Driver {
         nodes: impl IntoIterator<Item = usize>,
         timeout: Duration,
     ) -> Vec<IndexedReply<Identity>> {
-        let probes: Vec<_> = nodes.into_iter().map(|node| (node, self.probe(node).boxed())).collect();
-        let sent = self.env.now();
-        let replies = self.request_each(probes.into_iter(), timeout).await;
+        self.probe_listed(nodes.into_iter().collect(), timeout).await
+    }
 
-        for (node, reply) in &replies {
-            // Skip this in a forked child, because one of the parent's threads may have held the
-            // dispatcher's mutex during the fork.
-            if reply.is_err() && !self.is_forked() {
-                self.dispatcher.note_failed_probe(*node, sent);
+    /// This is not generic, so that it is compiled only once.
+    fn probe_listed(
+        &self,
+        nodes: Vec<usize>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Vec<IndexedReply<Identity>>> {
+        Box::pin(async move {
+            let probes: Vec<_> = nodes.into_iter().map(|node| (node, self.probe(node).boxed())).collect();
+            let sent = self.env.now();
+            let replies = self.request_each(probes.into_iter(), timeout).await;
+
+            for (node, reply) in &replies {
+                // Skip this in a forked child, because one of the parent's threads may have held the
+                // dispatcher's mutex during the fork.
+                if reply.is_err() && !self.is_forked() {
+                    self.dispatcher.note_failed_probe(*node, sent);
+                }
             }
-        }
-        replies
+            replies
+        })
     }
 
     /// Inspects a lock on every node, and returns once `is_enough` accepts the replies. They are in

@@ -159,26 +159,20 @@ impl Register {
 
     /// Runs a round on all nodes, and repeats it a few times while it has no quorum. Returns the
     /// last round's replies.
-    fn run_until_quorum<'a>(
-        &'a self,
-        record: Option<&'a PeriodRecord>,
-        awaited: &'a [usize],
-    ) -> BoxFuture<'a, Replies> {
-        Box::pin(async move {
-            let env = &self.driver.env;
-            let all = Vec::from_iter(0..self.driver.nodes().len());
+    async fn run_until_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+        let env = &self.driver.env;
+        let all = Vec::from_iter(0..self.driver.nodes().len());
 
-            for pause in RETRY_PAUSES {
-                let replies = self.run_round(&all, record, awaited).await;
-                // Do not retry in a forked child, which has neither connections nor a timer.
-                if self.has_quorum(&replies) || self.driver.is_forked() {
-                    return replies;
-                }
-                env.sleep_until(env.now().saturating_add(pause)).await;
+        for pause in RETRY_PAUSES {
+            let replies = self.run_round(&all, record, awaited).await;
+            // Do not retry in a forked child, which has neither connections nor a timer.
+            if self.has_quorum(&replies) || self.driver.is_forked() {
+                return replies;
             }
+            env.sleep_until(env.now().saturating_add(pause)).await;
+        }
 
-            self.run_round(&all, record, awaited).await
-        })
+        self.run_round(&all, record, awaited).await
     }
 
     /// Like [`run_round_now`](Self::run_round_now). A caller without a lock first waits for

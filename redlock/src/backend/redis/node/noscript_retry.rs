@@ -29,10 +29,11 @@ impl RedisNode {
         session: &Arc<Session>,
         send: impl Fn() -> F,
     ) -> Result<T, NodeError> {
-        for _ in 0..MAX_REPEATS {
+        let mut repeats = 0;
+        loop {
             let current = self.session_like(session);
             let error = match send().await {
-                Err(error) if lacks_script(&error) => error,
+                Err(error) if lacks_script(&error) && repeats < MAX_REPEATS => error,
                 result => return result,
             };
 
@@ -42,9 +43,8 @@ impl RedisNode {
             if !self.has_reloaded(&current, NEVER).await {
                 return Err(error);
             }
+            repeats += 1;
         }
-
-        send().await
     }
 
     /// Returns the session for a probe. If the scripts are about to be reloaded, waits for the next
