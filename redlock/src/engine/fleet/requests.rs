@@ -66,8 +66,8 @@ impl Driver {
             let replies = self.request_each(probes.into_iter(), timeout).await;
 
             for (node, reply) in &replies {
-                // Skip this in a forked child, because one of the parent's threads may have held the
-                // dispatcher's mutex during the fork.
+                // Skip this in a forked child, because one of the parent's threads may have held
+                // the dispatcher's mutex during the fork.
                 if reply.is_err() && !self.is_forked() {
                     self.dispatcher.note_failed_probe(*node, sent);
                 }

@@ -27,6 +27,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 const UNKNOWN_ADVICE: &str = "allow +sentinel|master on the sentinels, and check again in 10 s; or make sure \
     that the address in `sentinel monitor` leads to the master from every client";
 
+const UNCONFIRMED_AFTER_REFUSAL: &str = "this address has led to the wrong server before, and the sentinels do \
+    not report their master's run id now; allow +sentinel|master on them";
+
 /// A sentinel's reply to `SENTINEL MASTER`, as far as it identifies the master.
 #[derive(Debug, Clone)]
 pub(super) struct Description {
@@ -138,7 +141,7 @@ impl MasterIdentity {
     fn mismatch(&self, session: &Session) -> String {
         let ours = &session.server.run_id;
         let mut ids = self.descriptions.iter().flatten().filter_map(|described| described.run_id.as_deref());
-        let theirs = ids.find(|id| id != ours).unwrap_or_default();
+        let Some(theirs) = ids.find(|id| id != ours) else { return UNCONFIRMED_AFTER_REFUSAL.to_owned() };
 
         format!(
             "this address leads to another server here (run id {ours}) than at the sentinels (run id \

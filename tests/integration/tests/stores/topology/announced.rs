@@ -74,6 +74,13 @@ fn stranger_at_the_sentinels_address_is_refused() {
     let first_refusal = probe(by_sentinels(&group)).unwrap_err();
     assert_eq!(first_refusal.kind, NodeErrorKind::NotReady, "{first_refusal}");
     assert_eq!(first_refusal.detail, refusal().unwrap().detail);
+
+    // The refusal outlasts the evidence.
+    for sentinel in sentinels(&group) {
+        sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
+    }
+    eventually("the advice names the permission", || refusal().unwrap().detail.contains("+sentinel|master"));
+    assert!(!is_granted(&acquire(&running, "job", 1)));
 }
 
 #[test]
