@@ -380,6 +380,30 @@ fn shutdown_leaves_a_lost_lease_to_the_caller_that_has_received_it() {
 }
 
 #[test]
+fn shutdown_releases_a_lease_that_no_caller_has_received() {
+    assert!(releases(PLAIN, &[Event::Shutdown]));
+}
+
+#[test]
+fn first_end_of_a_lease_stands() {
+    let revoked = Event::Lose(LostReason::Revoked);
+    for (first, end) in
+        [(Event::Drop, End::Released), (Event::Lose(LostReason::Missing), End::Lost(LostReason::Missing))]
+    {
+        let lease = after(PLAIN, &[(Event::Deliver, 0), (first, 0), (revoked, 0)]);
+        assert_eq!(lease.end_of(0, at(0)), Some(end));
+    }
+}
+
+#[test]
+fn lease_that_has_ended_is_not_handed_off() {
+    for end in [Event::Lose(LostReason::Missing), Event::Release] {
+        let mut lease = after(PLAIN, &[(Event::Deliver, 0), (end, 0)]);
+        assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, 5), Outcome::Refused, "{end:?}");
+    }
+}
+
+#[test]
 fn stalled_lease_is_not_renewed() {
     assert!(!after(PLAIN, &[(Event::Stall, 0)]).may_renew(at(0)));
 }
