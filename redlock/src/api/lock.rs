@@ -243,9 +243,8 @@ impl Lock {
     ///   with a delay that is dropped along with it.
     /// * It ends, for whatever reason, while the lock's latest renewal has failed. A failed
     ///   minority of the nodes does not count, and neither does a failure before a successful
-    ///   renewal. A failed [`extend`](Held::extend), [`verify`](Held::verify) or
-    ///   [`describe`](Held::describe) does count, until the next renewal up to a third of the TTL
-    ///   later.
+    ///   renewal. A failed [`extend`](Held::extend) or [`describe`](Held::describe) does count,
+    ///   until the next renewal up to a third of the TTL later.
     /// * You call [`mark_cut_short`](LockGuard::mark_cut_short).
     ///
     /// Otherwise, work that returns releases the lock immediately, and so does a guard or future
