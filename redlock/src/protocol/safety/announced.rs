@@ -7,8 +7,8 @@
 //! Different ids alone prove nothing. Sentinels report a restarted master's former run id for up to
 //! 10 s, and a slot map is out of date after a Cluster was recreated. A server is therefore refused
 //! only if the evidence rules these out. Without evidence, it is used. But after a refusal, an
-//! address needs the sentinels' confirmation, and the silence of a Cluster's seeds no longer
-//! excuses other ids.
+//! address needs the sentinels' confirmation for as long as they keep naming it, and the silence of
+//! a Cluster's seeds no longer excuses other ids.
 
 use std::time::Duration;
 

@@ -27,8 +27,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 const UNKNOWN_ADVICE: &str = "allow +sentinel|master on the sentinels, and check again in 10 s; or make sure \
     that the address in `sentinel monitor` leads to the master from every client";
 
-const UNCONFIRMED_AFTER_REFUSAL: &str = "this address has led to the wrong server before, and the sentinels do \
-    not report their master's run id now; allow +sentinel|master on them";
+const UNCONFIRMED_AFTER_REFUSAL: &str = "a server at this address was refused before, and the sentinels do \
+    not report their master's run id now; make sure that they can read the master's INFO, and allow \
+    +sentinel|master on them";
 
 /// A sentinel's reply to `SENTINEL MASTER`, as far as it identifies the master.
 #[derive(Debug, Clone)]

@@ -81,6 +81,21 @@ fn stranger_at_the_sentinels_address_is_refused() {
     }
     eventually("the advice names the permission", || refusal().unwrap().detail.contains("+sentinel|master"));
     assert!(!is_granted(&acquire(&running, "job", 1)));
+
+    // After a reset, the sentinels connect to this server too. The permission is not enough while
+    // they cannot read its id.
+    freeze_ids(&group);
+    for sentinel in sentinels(&group) {
+        sentinel.command(&["SENTINEL", "RESET", "mymaster"]).unwrap();
+        sentinel.command(&["ACL", "SETUSER", "default", "+sentinel|master"]).unwrap();
+    }
+    let advice = refusal().unwrap().detail;
+    assert!(advice.contains("can read the master's INFO"), "{advice}");
+
+    for sentinel in sentinels(&group) {
+        sentinel.command(&["SENTINEL", "SET", "mymaster", "rename-command", "INFO", "INFO"]).unwrap();
+    }
+    eventually("the confirmation lifts the refusal", || refusal().is_none());
 }
 
 #[test]
