@@ -93,6 +93,8 @@ pub(crate) struct Request {
     pub(crate) takeover_delay: Duration,
     pub(crate) priority: u64,
     pub(crate) grace: Option<Duration>,
+    /// `None` unless the call sets one.
+    pub(crate) stop_margin: Option<Duration>,
 }
 
 impl Request {
@@ -110,6 +112,7 @@ impl Request {
             takeover_delay: Duration::ZERO,
             priority: 0,
             grace: None,
+            stop_margin: None,
         }
     }
 

@@ -248,9 +248,10 @@ impl Scene {
             Event::Ended { call, .. } => self.on_end(*call),
             Event::Crashed { client } => self.crashed[*client] = true,
             Event::LetGo { hold } if !self.crashed[self.holds[*hold].client] => {
+                let is_at_risk = self.is_at_risk(&self.holds[*hold]);
                 let hold = &mut self.holds[*hold];
                 hold.let_go = Some(self.now);
-                hold.has_ended_in_outage = hold.held.renewal_error().is_some();
+                hold.has_ended_in_outage = is_at_risk || hold.held.renewal_error().is_some();
 
                 let is_revoked = hold.held.state() == LockState::Lost(LostReason::Revoked);
                 hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);

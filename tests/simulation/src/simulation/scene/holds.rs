@@ -68,7 +68,7 @@ pub(crate) struct Hold {
     pub(crate) is_left_to_expire: bool,
     /// Whether the library has dropped its work for a loss, a lack of validity or a stall.
     pub(crate) is_cut_short: bool,
-    /// Whether its latest renewal had failed when its holder let go.
+    /// Whether its latest renewal had failed when its holder let go, or its leader was at risk.
     pub(crate) has_ended_in_outage: bool,
     /// Whether its leader's work has returned an error, missed a heartbeat or been revoked.
     pub(crate) has_failed: bool,
@@ -150,6 +150,14 @@ impl Scene {
     /// Whether the keys of a hold must stay for its takeover delay, although its work is gone.
     pub(crate) fn is_delayed(&self, hold: &Hold) -> bool {
         (hold.is_cut_short || hold.has_ended_in_outage) && !self.request_of(hold).takeover_delay.is_zero()
+    }
+
+    /// Whether late renewals have left a leader with less validity than its stop margin. The
+    /// library does not check that when a work token ends.
+    pub(super) fn is_at_risk(&self, hold: &Hold) -> bool {
+        let Some(margin) = self.request_of(hold).stop_margin else { return false };
+
+        hold.held.is_valid() && hold.held.remaining() <= margin && !hold.is_stalled() && !hold.has_token
     }
 
     /// Whether a lock may have a second holder through no fault of the library.

@@ -54,8 +54,14 @@ impl Process {
         let has_heartbeats = !has_tokens && self.world.sometimes(Feature::Heartbeats, 2);
         let timeout = has_heartbeats.then(|| Duration::from_millis(dice.one_of(&[5, 30, 200])));
         election = timeout.into_iter().fold(election, Election::heartbeat_timeout);
-        let request =
-            Request { method, takeover_delay, priority, grace, ..Request::new(target.clone(), ttl, wait) };
+        let request = Request {
+            method,
+            takeover_delay,
+            priority,
+            grace,
+            stop_margin: Some(stop_margin),
+            ..Request::new(target.clone(), ttl, wait)
+        };
         let caller = self.begin(Action::Acquire(request));
         let reserve = stop_margin / 4;
         let result = match method {
