@@ -251,7 +251,11 @@ impl Scene {
                 let is_at_risk = self.is_at_risk(&self.holds[*hold]);
                 let hold = &mut self.holds[*hold];
                 hold.let_go = Some(self.now);
-                hold.has_ended_in_outage = is_at_risk || hold.held.renewal_error().is_some();
+                hold.has_ended_at_risk = is_at_risk;
+
+                // The library need not check the margin after a stall, or when a work token ends.
+                let is_checked = !hold.is_stalled() && !hold.has_token;
+                hold.has_ended_in_outage = hold.held.renewal_error().is_some() || (is_at_risk && is_checked);
 
                 let is_revoked = hold.held.state() == LockState::Lost(LostReason::Revoked);
                 hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);

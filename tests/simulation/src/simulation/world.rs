@@ -292,7 +292,12 @@ impl World {
     pub(crate) fn close(&self) {
         self.sim.advance(Duration::from_secs(5));
         let mut state = self.ledger.now();
-        let keys = state.scene.stored().count();
+
+        // A key that stays for a takeover delay can have a TTL of a minute.
+        let scene = &state.scene;
+        let holds = scene.stored_leases().filter_map(|(_, _, lease)| lease.hold);
+        let delayed = holds.filter(|&hold| scene.may_be_delayed(&scene.holds[hold])).count();
+        let keys = scene.stored().count() - delayed;
         if keys > 0 && !state.scene.crashed.contains(&true) {
             state.violate("nothing left", format!("{keys} keys are left after all clients have ended"));
         }

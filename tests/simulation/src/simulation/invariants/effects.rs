@@ -84,7 +84,7 @@ pub(super) fn is_kept(scene: &Scene, lease: &Lease) -> bool {
     let Some(number) = lease.hold else { return false };
 
     let hold = &scene.holds[number];
-    hold.is_left_to_expire || scene.is_delayed(hold) || !scene.request_of(hold).at_least.is_zero()
+    hold.is_left_to_expire || scene.may_be_delayed(hold) || !scene.request_of(hold).at_least.is_zero()
 }
 
 /// The library calls no waker and no node while it holds a mutex.

@@ -68,8 +68,10 @@ pub(crate) struct Hold {
     pub(crate) is_left_to_expire: bool,
     /// Whether the library has dropped its work for a loss, a lack of validity or a stall.
     pub(crate) is_cut_short: bool,
-    /// Whether its latest renewal had failed when its holder let go, or its leader was at risk.
+    /// Whether its renewals were failing or late when its holder let go.
     pub(crate) has_ended_in_outage: bool,
+    /// Whether its leader had less validity than its stop margin when it let go.
+    pub(crate) has_ended_at_risk: bool,
     /// Whether its leader's work has returned an error, missed a heartbeat or been revoked.
     pub(crate) has_failed: bool,
     /// Whether its work has a token, and cannot be cancelled.
@@ -152,12 +154,16 @@ impl Scene {
         (hold.is_cut_short || hold.has_ended_in_outage) && !self.request_of(hold).takeover_delay.is_zero()
     }
 
-    /// Whether late renewals have left a leader with less validity than its stop margin. The
-    /// library does not check that when a work token ends.
+    /// Whether the keys of a hold may stay for its takeover delay.
+    pub(crate) fn may_be_delayed(&self, hold: &Hold) -> bool {
+        self.is_delayed(hold) || (hold.has_ended_at_risk && !self.request_of(hold).takeover_delay.is_zero())
+    }
+
+    /// Whether a leader has less validity than its stop margin.
     pub(super) fn is_at_risk(&self, hold: &Hold) -> bool {
         let Some(margin) = self.request_of(hold).stop_margin else { return false };
 
-        hold.held.is_valid() && hold.held.remaining() <= margin && !hold.is_stalled() && !hold.has_token
+        hold.held.is_valid() && hold.held.remaining() <= margin
     }
 
     /// Whether a lock may have a second holder through no fault of the library.
@@ -206,6 +212,7 @@ impl Scene {
             is_left_to_expire: false,
             is_cut_short: false,
             has_ended_in_outage: false,
+            has_ended_at_risk: false,
             has_failed: false,
             has_token: false,
             steps: Steps::default(),

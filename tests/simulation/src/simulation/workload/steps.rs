@@ -93,19 +93,23 @@ impl Process {
             self.world.ledger.violate("steps", format!("client {} may go on without a guard", self.client));
         }
 
+        let operations = &self.world.setting.operations;
+        let may_shut_down = operations.iter().any(|(_, operation)| *operation == Operation::Shutdown);
+        if !is_done && may_shut_down {
+            return self.abandon_in_shutdown(holders, steps).await;
+        }
+
         drop(holders);
         if is_done {
             steps.into_iter().for_each(Step::done);
-        } else if self.world.setting.operations.iter().any(|(_, operation)| *operation == Operation::Shutdown)
-        {
-            self.abandon_in_shutdown(steps).await;
         }
     }
 
     /// Abandons steps while a shutdown waits for them. Both are too rare to coincide by chance.
-    async fn abandon_in_shutdown(&self, steps: Vec<Step>) {
+    async fn abandon_in_shutdown(&self, holders: Vec<Holder>, steps: Vec<Step>) {
         let abandon = async {
             self.rest(Duration::from_millis(1)).await;
+            drop(holders);
             drop(steps);
         };
         join(self.shut_down(4 * MAX_STEP), abandon).await;
