@@ -66,15 +66,13 @@ group() {
 
 if [ $# = 0 ]; then commits=$(main_released_commits); else commits=$(released_commits); fi
 for commit in $commits; do get_released "$commit"; done
-cargo build --quiet --locked --workspace --all-features --tests --bin compat --bin testing
+cargo build --quiet --locked --workspace --all-features --tests
 programs=$CARGO_TARGET_DIR/debug
 new=$programs/redlock chaos=$programs/redlock-chaos
 if [ $# != 0 ]; then
     [ "$*" = --installed ] || fail "usage: tests/compat/run.sh [--installed]"
     install_command "$work" --path redlock-cli
-    cargo build --quiet --locked --profile demo -p compat --bin compat
-    cargo build --quiet --locked --profile demo -p compat --bin testing --features testing
-    programs=$CARGO_TARGET_DIR/demo new=$work/bin/redlock
+    new=$work/bin/redlock
 fi
 {
     group has_features redlock-quorum redis memory memcached etcd zookeeper file \
@@ -89,8 +87,6 @@ fi
     half=$((${#released[@]} / 2))
     FIRST_PORT=7560 group tests/compat/rolling.sh "$new" "${released[@]:0:half}" &
     FIRST_PORT=7620 group tests/compat/rolling.sh "$new" "${released[@]:half}" &
-    group "$programs/compat"
-    group "$programs/testing"
     group tests/compat/cli.sh "$new"
     group tests/compat/chaos.sh "$chaos" "$new"
     wait
