@@ -15,7 +15,7 @@ pub(crate) fn print(nodes: &[Arc<dyn Node>]) {
         output::line(format_args!(
             "  {:width$}  {}",
             node.address(),
-            describe(node.standing(), node.clock())
+            describe(node.memory_status(), node.clock())
         ));
     }
 }
@@ -38,7 +38,7 @@ pub(crate) fn describe(status: MemoryStatus, clock: Option<ClockReading>) -> Str
 }
 
 fn describe_marker(marker: Marker, clock: Option<ClockReading>) -> String {
-    let fleet = describe_fleet(marker.charter);
+    let fleet = describe_fleet(marker.node_set);
     let now = clock.map_or(0, |clock| clock.at(Instant::now()));
 
     // The admission of a node sets its counter floor.
@@ -76,7 +76,7 @@ fn describe_fleet(config: NodeSetConfig) -> String {
 pub(crate) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
     nodes
         .iter()
-        .any(|node| matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
+        .any(|node| matches!(node.memory_status(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
 }
 
 #[cfg(test)]

@@ -320,14 +320,14 @@ impl LockSource {
 
 /// The number of nodes that store another longest TTL than this client has. Sends no request.
 pub(crate) fn count_other_max_ttl(locks: &Locks) -> usize {
-    let stored = locks.nodes().iter().filter_map(|node| stored_max_ttl(node.standing()));
+    let stored = locks.nodes().iter().filter_map(|node| stored_max_ttl(node.memory_status()));
     stored.filter(|&max_ttl| max_ttl != locks.max_ttl()).count()
 }
 
 /// The longest TTL in a node's marker, or in the marker that it had before it lost its data.
 pub(crate) fn stored_max_ttl(status: MemoryStatus) -> Option<Duration> {
     match status {
-        MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
+        MemoryStatus::Marked(marker) => Some(marker.node_set.max_ttl),
         MemoryStatus::Unmarked(Some(earlier)) => Some(earlier.max_ttl),
         _ => None,
     }

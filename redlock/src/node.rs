@@ -35,9 +35,6 @@ use std::sync::Arc;
 
 use crate::id::{Instant, LockName};
 
-// Earlier names, which released programs use. `no_inline` gives them no pages of their own.
-#[doc(no_inline)]
-pub use self::{MemoryStatus as Standing, NodeSetConfig as Charter};
 pub use crate::id::{
     Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, OwnerId, PeriodRecord, Stage,
 };
@@ -383,7 +380,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     ///   cannot end it early. [`Mark::Init`] ends it immediately, and keeps the incarnation.
     /// * [`Mark::Join`] changes only the node set, and only in quarantine.
     /// * Fencing counters begin above the marker's [floor](Marker::floor), which never decreases.
-    fn standing(&self) -> MemoryStatus {
+    fn memory_status(&self) -> MemoryStatus {
         MemoryStatus::Unguarded
     }
 
@@ -395,7 +392,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Changes the node's marker, provided that it is still the one that
-    /// [`standing`](Node::standing) returns. Returns the state after the change.
+    /// [`memory_status`](Node::memory_status) returns. Returns the state after the change.
     ///
     /// Idempotent in its effect. If two clients change the same marker concurrently, only the first
     /// request has an effect.

@@ -107,10 +107,10 @@ impl Args {
 /// Points out a stored quorum above a majority. Lowering it would lock its clients out.
 fn report_larger_quorum(nodes: &[Arc<dyn Node>]) {
     for node in nodes {
-        let MemoryStatus::Marked(marker) = node.standing() else { continue };
+        let MemoryStatus::Marked(marker) = node.memory_status() else { continue };
 
-        let quorum = marker.charter.quorum;
-        let Ok(majority) = Quorum::majority(marker.charter.nodes as usize) else { continue };
+        let quorum = marker.node_set.quorum;
+        let Ok(majority) = Quorum::majority(marker.node_set.nodes as usize) else { continue };
         if quorum as usize > majority.size() {
             return output::line(format!(
                 "Their clients use a quorum of {quorum}. It is kept only if this command has a \
@@ -135,7 +135,7 @@ async fn await_holders<'a>(
     nodes: &'a [Arc<dyn Node>],
     mut traces: Traces<'a>,
 ) -> Result<Fleet, CliError> {
-    let stored = nodes.iter().filter_map(|node| stored_max_ttl(node.standing()));
+    let stored = nodes.iter().filter_map(|node| stored_max_ttl(node.memory_status()));
     let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
     let mut waiting_since: Option<Instant> = None;
     let mut is_last_search = false;
@@ -171,7 +171,7 @@ async fn await_holders<'a>(
 /// Whether every node is admitted, and votes for a client with these settings.
 async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<bool, CliError> {
     let report = builder.preflight(nodes).await?;
-    if !nodes.iter().all(|node| needs_no_change(node.standing())) {
+    if !nodes.iter().all(|node| needs_no_change(node.memory_status())) {
         return Ok(false);
     }
 
@@ -184,14 +184,14 @@ async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result
 /// Whether a node is admitted to a settled node set, or has no restart guard.
 fn needs_no_change(status: MemoryStatus) -> bool {
     match status {
-        MemoryStatus::Marked(marker) => marker.floor.is_some() && marker.charter.stage == Stage::Settled,
+        MemoryStatus::Marked(marker) => marker.floor.is_some() && marker.node_set.stage == Stage::Settled,
         status => status == MemoryStatus::Unguarded,
     }
 }
 
 /// An error if no node keeps a marker.
 fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
-    if nodes.iter().any(|node| node.standing() != MemoryStatus::Unguarded) {
+    if nodes.iter().any(|node| node.memory_status() != MemoryStatus::Unguarded) {
         return Ok(());
     }
     let why = if nodes.iter().all(|node| node.address().starts_with("file://")) {
@@ -209,7 +209,7 @@ fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
 /// An error unless every node can be reached.
 async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
     let mut unreached: Vec<NodeError> = Vec::new();
-    for node in nodes.iter().filter(|node| node.standing() == MemoryStatus::Unknown) {
+    for node in nodes.iter().filter(|node| node.memory_status() == MemoryStatus::Unknown) {
         unreached.extend(Arc::clone(node).probe().await.err());
     }
     if unreached.is_empty() {

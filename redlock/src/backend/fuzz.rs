@@ -10,7 +10,7 @@ pub fn marker(input: &str) {
     assert!(!input.contains(['\'', '"', '\\', '\n']));
     let written = format!(
         "{} {} {} {} {}",
-        head(text.marker.incarnation, &text.marker.charter),
+        head(text.marker.incarnation, &text.marker.node_set),
         text.born,
         text.marker.until,
         floor(text.marker.floor),

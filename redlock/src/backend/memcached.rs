@@ -410,7 +410,7 @@ impl Node for MemcachedNode {
         Some(all)
     }
 
-    fn standing(&self) -> MemoryStatus {
+    fn memory_status(&self) -> MemoryStatus {
         match self.only() {
             Some(shard) => shard.session().map_or(MemoryStatus::Unknown, |session| session.marker.status()),
             None => MemoryStatus::Unguarded,

@@ -484,7 +484,7 @@ impl Node for MemoryNode {
         Some(ClockReading::new(node.as_micros(), now, now))
     }
 
-    fn standing(&self) -> MemoryStatus {
+    fn memory_status(&self) -> MemoryStatus {
         if self.guarded { lock(&self.table).server.status() } else { MemoryStatus::Unguarded }
     }
 

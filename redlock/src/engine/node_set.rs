@@ -67,7 +67,7 @@ impl Change {
 
         let (node, role) = plan.changed;
         let removes_dead_node =
-            role == Role::Leaves && driver.nodes()[node].standing() == MemoryStatus::Unknown;
+            role == Role::Leaves && driver.nodes()[node].memory_status() == MemoryStatus::Unknown;
         if !removes_dead_node {
             return copied;
         }
@@ -223,7 +223,7 @@ impl<'a> Call<'a> {
                     // Use the status and the counter bound only if the marker did not change during
                     // the probe. If a node has a marker but reports no bound, our cached copy of
                     // that marker is out of date.
-                    let status = driver.nodes()[index].standing();
+                    let status = driver.nodes()[index].memory_status();
                     let is_confirmed = identity.ceiling.is_some() || status.marker().is_none();
                     if status == before[index] && is_confirmed {
                         node.status = status;

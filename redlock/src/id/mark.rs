@@ -10,7 +10,7 @@ use crate::id::{Incarnation, Marker, NodeSetConfig};
 #[non_exhaustive]
 pub struct MarkRequest {
     /// The new configuration that the clients of the node agree on.
-    pub charter: NodeSetConfig,
+    pub node_set: NodeSetConfig,
     /// The change.
     pub mark: Mark,
 }
@@ -63,8 +63,8 @@ pub enum Mark {
 
 impl MarkRequest {
     /// Creates a request from its fields.
-    pub fn new(charter: NodeSetConfig, mark: Mark) -> Self {
-        Self { charter, mark }
+    pub fn new(node_set: NodeSetConfig, mark: Mark) -> Self {
+        Self { node_set, mark }
     }
 
     /// Whether this is a [`Mark::Init`] that must change nothing, because that of another client
@@ -79,7 +79,7 @@ impl MarkRequest {
         }
 
         let is_admitted = stored.floor.is_some();
-        let is_in_other_fleet = stored.charter.fleet != self.charter.fleet;
-        is_admitted && is_in_other_fleet && stored.charter.has_settings_of(&self.charter)
+        let is_in_other_fleet = stored.node_set.fleet != self.node_set.fleet;
+        is_admitted && is_in_other_fleet && stored.node_set.has_settings_of(&self.node_set)
     }
 }

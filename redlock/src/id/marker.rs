@@ -96,7 +96,7 @@ pub struct Marker {
     /// Identifies the node's data since its last loss.
     pub incarnation: Incarnation,
     /// The configuration that the clients of the node agree on.
-    pub charter: NodeSetConfig,
+    pub node_set: NodeSetConfig,
     /// The end of the quarantine, in the node's own time in microseconds. The node does not grant
     /// new locks before then.
     pub until: u64,
@@ -111,15 +111,15 @@ pub struct Marker {
 
 impl Marker {
     /// Creates a marker from its fields.
-    pub fn new(incarnation: Incarnation, charter: NodeSetConfig, until: u64, floor: Option<u64>) -> Self {
-        Self { incarnation, charter, until, floor, provisional: false }
+    pub fn new(incarnation: Incarnation, node_set: NodeSetConfig, until: u64, floor: Option<u64>) -> Self {
+        Self { incarnation, node_set, until, floor, provisional: false }
     }
 
     /// The latest time at which the node is admitted even if too few other nodes reply: one longest
     /// TTL after [`until`](Marker::until), in the node's own time. At least one admitted node must
     /// reply. The result is never `None`.
     pub fn latest_admission(&self) -> Option<u64> {
-        let max_ttl = micros(self.charter.max_ttl);
+        let max_ttl = micros(self.node_set.max_ttl);
         Some(self.until.saturating_add(max_ttl))
     }
 
@@ -171,7 +171,7 @@ impl MemoryStatus {
     /// The configuration in the current marker, or in an earlier one.
     pub(crate) fn stored(self) -> Option<NodeSetConfig> {
         match self {
-            Self::Marked(marker) => Some(marker.charter),
+            Self::Marked(marker) => Some(marker.node_set),
             Self::Unmarked(earlier) => earlier,
             Self::Unguarded | Self::Unknown => None,
         }
@@ -181,7 +181,7 @@ impl MemoryStatus {
     pub(crate) fn admitted(self) -> Option<NodeSetConfig> {
         match self {
             // The write that ends a quarantine sets the floor.
-            Self::Marked(marker) if marker.floor.is_some() => Some(marker.charter),
+            Self::Marked(marker) if marker.floor.is_some() => Some(marker.node_set),
             _ => None,
         }
     }
@@ -207,7 +207,7 @@ mod tests {
             [90, 100, 129, 130, 500].map(|now| left(marker, now)),
             [Some(10), Some(30), Some(1), None, None]
         );
-        let changing = Marker { charter: config.at(Stage::Closed), ..marker };
+        let changing = Marker { node_set: config.at(Stage::Closed), ..marker };
         assert_eq!([90, 100].map(|now| left(changing, now)), [Some(10), Some(30)]);
         assert_eq!(left(Marker { floor: Some(1), ..marker }, 90), None, "it is admitted");
     }

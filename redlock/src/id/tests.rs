@@ -50,6 +50,6 @@ fn init_loses_only_to_an_unseen_founder_with_the_same_settings() {
 
     assert!(!init.has_lost_to(&Marker { incarnation, ..rival }));
     assert!(!init.has_lost_to(&Marker { floor: None, ..rival }));
-    assert!(!init.has_lost_to(&Marker { charter: config(), ..rival }));
-    assert!(!init.has_lost_to(&Marker { charter: NodeSetConfig { nodes: 2, ..rival.charter }, ..rival }));
+    assert!(!init.has_lost_to(&Marker { node_set: config(), ..rival }));
+    assert!(!init.has_lost_to(&Marker { node_set: NodeSetConfig { nodes: 2, ..rival.node_set }, ..rival }));
 }

@@ -22,7 +22,7 @@ pub struct Grant {
     /// The incarnation that stores the grant.
     pub incarnation: Option<Incarnation>,
     /// The configuration in the node's marker at the time of the grant.
-    pub charter: Option<NodeSetConfig>,
+    pub node_set: Option<NodeSetConfig>,
     /// The server process that has granted.
     pub(crate) process: Option<Incarnation>,
     /// For a reader's extension: whether the node knows that a writer has stored `counter`.
@@ -43,8 +43,8 @@ impl Grant {
 
     /// Adds the configuration in the node's marker.
     #[must_use]
-    pub fn under(self, charter: Option<NodeSetConfig>) -> Self {
-        Self { charter, ..self }
+    pub fn under(self, node_set: Option<NodeSetConfig>) -> Self {
+        Self { node_set, ..self }
     }
 }
 

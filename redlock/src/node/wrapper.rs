@@ -119,7 +119,7 @@ define_wrapper! {
         fn can_share() -> bool;
         fn has_periods() -> bool;
         fn clock() -> Option<ClockReading>;
-        fn standing() -> MemoryStatus;
+        fn memory_status() -> MemoryStatus;
         fn incarnation() -> Option<Incarnation>;
         fn reconnect() -> Option<NodeFuture<()>>;
     }

@@ -53,9 +53,9 @@ macro_rules! with_marker {
     ($($method:ident($request:ty) -> $reply:ty;)+) => {
         $(fn $method(self: Arc<Self>, request: $request) -> NodeFuture<$reply> {
             Box::pin(async move {
-                let judged = self.node.standing();
+                let judged = self.node.memory_status();
                 self.wait_in_queue().await;
-                if matches!(self.node.standing(), now @ MemoryStatus::Marked(_) if now != judged) {
+                if matches!(self.node.memory_status(), now @ MemoryStatus::Marked(_) if now != judged) {
                     let (address, detail) = (self.node.address().into(), "the node has another marker");
                     return Err(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail));
                 }

@@ -17,10 +17,10 @@ pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> 
 }
 
 fn finding(node: &dyn Node, has_markers: bool, is_brief: bool) -> Option<Finding> {
-    let (code, severity, advice) = judge(node.standing(), has_markers)?;
-    let what = match brief(node.standing(), has_markers) {
+    let (code, severity, advice) = judge(node.memory_status(), has_markers)?;
+    let what = match brief(node.memory_status(), has_markers) {
         Some(text) if is_brief => text.to_owned(),
-        _ => listing::describe(node.standing(), node.clock()),
+        _ => listing::describe(node.memory_status(), node.clock()),
     };
 
     Some(codes::finding(code, severity, Some(node.address()), what, advice))
@@ -31,7 +31,7 @@ fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
     match status {
         MemoryStatus::Unmarked(None) if !has_markers => Some("is new, and grants no locks yet"),
         MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional => {
-            (marker.charter.stage == Stage::Settled).then_some("ready to grant locks")
+            (marker.node_set.stage == Stage::Settled).then_some("ready to grant locks")
         }
         _ => None,
     }

@@ -38,7 +38,7 @@ pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infall
 
 /// Whether a quorum is known to be admitted, or to need no admission. Sends no request.
 fn has_quorum(locks: &Locks) -> bool {
-    let admitted = locks.nodes().iter().filter(|node| match node.standing() {
+    let admitted = locks.nodes().iter().filter(|node| match node.memory_status() {
         MemoryStatus::Marked(marker) => marker.floor.is_some(),
         status => status == MemoryStatus::Unguarded,
     });

@@ -35,7 +35,8 @@ impl<'a> Traces<'a> {
                 // A new node that cannot list is harmless. One that does not reply may have a
                 // restored lock.
                 Err(error)
-                    if !error.kind.is_transient() && node.standing() == MemoryStatus::Unmarked(None) => {}
+                    if !error.kind.is_transient() && node.memory_status() == MemoryStatus::Unmarked(None) => {
+                }
                 Err(error) => traces.unlisted.push(error),
             }
         }
@@ -99,8 +100,11 @@ async fn holder(node: &Arc<dyn Node>, name: &LockName) -> String {
 }
 
 fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
-    let waiting: Vec<_> =
-        nodes.iter().filter(|node| awaits_admission(node.standing())).map(|node| node.address()).collect();
+    let waiting: Vec<_> = nodes
+        .iter()
+        .filter(|node| awaits_admission(node.memory_status()))
+        .map(|node| node.address())
+        .collect();
     if waiting.is_empty() {
         return;
     }

@@ -137,8 +137,8 @@ async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
         return Ok(());
     }
 
-    let fleet = marker.charter.fleet;
-    let is_our_fleet = members.iter().filter_map(marker_of).any(|member| member.charter.fleet == fleet);
+    let fleet = marker.node_set.fleet;
+    let is_our_fleet = members.iter().filter_map(marker_of).any(|member| member.node_set.fleet == fleet);
     if !is_our_fleet {
         return Err(NodeSetError::InUse { node: new.address().to_owned(), fleet }.into());
     }
@@ -146,7 +146,7 @@ async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
 }
 
 fn marker_of(node: &Arc<dyn Node>) -> Option<Marker> {
-    match node.standing() {
+    match node.memory_status() {
         MemoryStatus::Marked(marker) => Some(marker),
         _ => None,
     }

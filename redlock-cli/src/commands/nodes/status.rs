@@ -23,14 +23,14 @@ impl Args {
         let builder = self.source.builder()?;
         let nodes = builder.look().await?;
         listing::print(&nodes);
-        let configs = nodes.iter().filter_map(|node| match node.standing() {
-            MemoryStatus::Marked(marker) => Some(marker.charter),
+        let configs = nodes.iter().filter_map(|node| match node.memory_status() {
+            MemoryStatus::Marked(marker) => Some(marker.node_set),
             _ => None,
         });
         let configs: Vec<NodeSetConfig> = configs.collect();
 
         // A minority may have missed the latest change.
-        let reached = nodes.iter().filter(|node| node.standing() != MemoryStatus::Unknown).count();
+        let reached = nodes.iter().filter(|node| node.memory_status() != MemoryStatus::Unknown).count();
         if reached <= nodes.len() / 2 {
             let s = if nodes.len() == 1 { "" } else { "s" };
             let why =

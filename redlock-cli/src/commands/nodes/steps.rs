@@ -53,7 +53,7 @@ impl Position {
             _ => "",
         };
 
-        let down = self.change.new_nodes().filter(|node| node.standing() == MemoryStatus::Unknown);
+        let down = self.change.new_nodes().filter(|node| node.memory_status() == MemoryStatus::Unknown);
         let down = down.map(|node| node.address()).collect::<Vec<_>>().join(", ");
         let repair = if down.is_empty() {
             String::new()
@@ -133,7 +133,7 @@ impl Position {
         }
 
         if self.progress != Progress::Done {
-            for node in removed_nodes(change).filter(|node| node.standing() == MemoryStatus::Unknown) {
+            for node in removed_nodes(change).filter(|node| node.memory_status() == MemoryStatus::Unknown) {
                 output::line(format_args!(
                     "{} cannot be reached: it must never come back with its data.",
                     node.address()
@@ -218,9 +218,9 @@ fn removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &Arc<dyn Node>>
 /// The removed node, if the plan excludes other changes only because that node is assumed to be
 /// gone.
 fn needed_as_gone(change: &NodeSetChange) -> Option<&str> {
-    let removed = removed_nodes(change).find(|node| node.standing() == MemoryStatus::Unknown)?;
+    let removed = removed_nodes(change).find(|node| node.memory_status() == MemoryStatus::Unknown)?;
 
-    let admitted = change.new_nodes().filter(|node| is_admitted(node.standing())).count();
+    let admitted = change.new_nodes().filter(|node| is_admitted(node.memory_status())).count();
     if admitted > change.nodes().len() / 2 {
         // The other nodes are a majority of the old set by themselves.
         return None;

@@ -118,7 +118,7 @@ fn is_quarantined(locks: &Locks) -> bool {
     let mut quarantined = 0;
     let mut admitted = 0;
     for node in locks.nodes() {
-        match node.standing() {
+        match node.memory_status() {
             MemoryStatus::Marked(marker) if marker.floor.is_none() => quarantined += 1,
             MemoryStatus::Marked(_) | MemoryStatus::Unguarded => admitted += 1,
             _ => {}

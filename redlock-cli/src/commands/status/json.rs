@@ -43,7 +43,7 @@ fn node_state(node: &NodeState) -> &'static str {
         return "quarantined";
     }
 
-    match node.standing {
+    match node.memory_status {
         MemoryStatus::Marked(_) => "admitted",
         MemoryStatus::Unmarked(_) => "new",
         MemoryStatus::Unguarded => "unguarded",

@@ -88,7 +88,7 @@ fn state(node: &NodeState, view: &FleetView) -> String {
 
     let mut obstacles = view.readiness.obstacles.iter().filter(|one| one.node == node.address);
     let has_failed = obstacles.any(|one| matches!(one.kind, ObstacleKind::Failed(_)));
-    match node.standing {
+    match node.memory_status {
         MemoryStatus::Marked(_) if has_failed => "cannot grant".to_owned(),
         MemoryStatus::Marked(_) => "ready".to_owned(),
         MemoryStatus::Unmarked(None) => "new".to_owned(),

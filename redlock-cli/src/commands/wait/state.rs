@@ -63,7 +63,7 @@ impl Phase {
 impl FleetState {
     pub(super) fn new(nodes: &[Arc<dyn Node>], report: &Report) -> Self {
         let readiness = report.readiness();
-        let is_changing = nodes.iter().any(|node| is_in_change(node.standing()));
+        let is_changing = nodes.iter().any(|node| is_in_change(node.memory_status()));
 
         let mut warnings = Vec::new();
         if is_changing {
@@ -136,7 +136,7 @@ fn is_obstacle(kind: &FindingKind) -> bool {
 
 /// Whether the node takes part in an unfinished change of the node set.
 fn is_in_change(status: MemoryStatus) -> bool {
-    matches!(status, MemoryStatus::Marked(marker) if marker.charter.stage != Stage::Settled)
+    matches!(status, MemoryStatus::Marked(marker) if marker.node_set.stage != Stage::Settled)
 }
 
 /// The phase of a node that is not ready, and the reason.
@@ -157,7 +157,7 @@ fn problem(
         return Some((Phase::Degraded, format!("{address}: {}", error.detail)));
     }
 
-    match node.standing() {
+    match node.memory_status() {
         // During a node change, a counter floor stays provisional until the change ends.
         MemoryStatus::Marked(marker) if marker.provisional && !is_changing => Some((
             Phase::Provisional,

@@ -140,7 +140,7 @@ impl Watcher {
         let nodes = self.builder.look().await?;
         let known: Vec<_> = nodes
             .iter()
-            .map(|node| node.standing())
+            .map(|node| node.memory_status())
             .filter(|status| *status != MemoryStatus::Unknown)
             .collect();
         Ok(known.len() > nodes.len() / 2

@@ -89,7 +89,7 @@ impl LocksBuilder {
 
     /// Connects to the nodes and returns them without modifying them, so that you can examine them
     /// before [`init`](LocksBuilder::init). Only the settings of this builder are checked.
-    /// [`Node::standing`] returns what is known about a node's incarnation, and [`Node::probe`]
+    /// [`Node::memory_status`] returns what is known about a node's incarnation, and [`Node::probe`]
     /// shows why a node cannot be reached.
     ///
     /// Cancel safe: dropping the future does not leave connections or threads behind.

@@ -21,7 +21,7 @@ impl LocksBuilder {
         let steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
         let settings = Settings { steps, ..settings };
 
-        let statuses: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
+        let statuses: Vec<_> = nodes.iter().map(|node| node.memory_status()).collect();
         let Some(max_ttl) = settings.max_ttl_source.read(&statuses) else { return Ok(settings) };
 
         // The default TTL is lowered to fit, but a TTL that the caller set explicitly is rejected.
@@ -42,7 +42,7 @@ impl LocksBuilder {
 pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node>]) {
     let will_write_marker = settings.restart_guard
         && !settings.is_read_only
-        && nodes.iter().any(|node| matches!(node.standing(), MemoryStatus::Unmarked(_)));
+        && nodes.iter().any(|node| matches!(node.memory_status(), MemoryStatus::Unmarked(_)));
     if !will_write_marker || settings.ttl <= DEFAULT_MAX_TTL {
         return;
     }

@@ -128,7 +128,7 @@ fn is_majority(quorum: usize, nodes: usize) -> bool {
 /// Whether most of the admitted nodes store a quorum above a majority. A stray node of another
 /// fleet does not decide this, so that it can still be removed.
 fn stores_larger_quorum(nodes: &[Arc<dyn Node>]) -> bool {
-    let admitted: Vec<_> = nodes.iter().filter_map(|node| node.standing().admitted()).collect();
+    let admitted: Vec<_> = nodes.iter().filter_map(|node| node.memory_status().admitted()).collect();
     let larger =
         admitted.iter().filter(|stored| !is_majority(stored.quorum as usize, stored.nodes as usize)).count();
     larger > admitted.len() / 2

@@ -168,8 +168,8 @@ impl NodeWrapper for UserNode {
         catch_panic(|| self.node.clock())?
     }
 
-    fn standing(&self) -> MemoryStatus {
-        catch_panic(|| self.node.standing()).unwrap_or(MemoryStatus::Unknown)
+    fn memory_status(&self) -> MemoryStatus {
+        catch_panic(|| self.node.memory_status()).unwrap_or(MemoryStatus::Unknown)
     }
 
     fn incarnation(&self) -> Option<Incarnation> {

@@ -35,7 +35,7 @@ pub(crate) fn changed<'a>(
     text: Option<&Text>,
     past: Duration,
 ) -> Option<NewMarker<'a>> {
-    let config = &request.charter;
+    let config = &request.node_set;
 
     match request.mark {
         Mark::Quarantine { incarnation, lasts } => {
@@ -116,7 +116,7 @@ fn init<'a>(
 
     Some(NewMarker {
         incarnation,
-        config: &request.charter,
+        config: &request.node_set,
         times: QuarantineTimes::FromNow(Duration::ZERO),
         floor: Some(floor),
         not_before: None,

@@ -55,7 +55,7 @@ impl<S> MarkerState<S> {
         match self {
             Self::Unguarded => MemoryStatus::Unguarded,
             Self::Unmarked { earlier, .. } => {
-                MemoryStatus::Unmarked(earlier.as_ref().map(|text| text.marker.charter))
+                MemoryStatus::Unmarked(earlier.as_ref().map(|text| text.marker.node_set))
             }
             Self::Marked { text, .. } => MemoryStatus::Marked(text.marker),
         }
@@ -88,7 +88,7 @@ impl<S> MarkerState<S> {
 
     /// Attaches the node's incarnation, and the configuration stored in its marker, to a grant.
     pub(crate) fn sign(&self, grant: Grant, incarnation: Option<Incarnation>) -> Grant {
-        grant.in_memory(incarnation).under(self.marker().map(|marker| marker.charter))
+        grant.in_memory(incarnation).under(self.marker().map(|marker| marker.node_set))
     }
 }
 
@@ -230,7 +230,7 @@ mod tests {
     fn a_marker_is_read_as_it_is_written() {
         let read = parse(&text()).unwrap();
         assert_eq!(read.marker.incarnation, Incarnation::new(0xabc));
-        assert_eq!(read.marker.charter, NodeSetConfig::new(0xfeed, 2, 5, 3, Duration::from_secs(30)));
+        assert_eq!(read.marker.node_set, NodeSetConfig::new(0xfeed, 2, 5, 3, Duration::from_secs(30)));
         assert_eq!((read.marker.until, read.marker.floor), (1_700_000_030_302_000, Some(77)));
         assert_eq!((read.born, read.durable), (1_700_000_000_000_000, true));
         assert_eq!((read.process.as_str(), read.history.as_str()), ("0a1b", "cdef"));
@@ -251,7 +251,7 @@ mod tests {
             [("2", Stage::Settled), ("2-", Stage::Closed), ("2-5-3", Stage::Open { nodes: 5, quorum: 3 })]
         {
             let written = text().replace(" 2 5 3 ", &format!(" {epoch} 5 3 "));
-            let config = parse(&written).unwrap().marker.charter;
+            let config = parse(&written).unwrap().marker.node_set;
             assert_eq!((config.epoch, config.stage), (2, stage), "{epoch}");
             assert!(written.starts_with(&head(Incarnation::new(0xabc), &config)), "{epoch}");
         }

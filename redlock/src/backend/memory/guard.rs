@@ -62,7 +62,7 @@ impl ServerState {
     pub(super) fn sign(&self, (reply, record): Decision<Reply>) -> Decision<Reply> {
         let Reply::Granted(grant) = reply else { return (reply, record) };
 
-        let config = self.marker.map(|marker| marker.charter);
+        let config = self.marker.map(|marker| marker.node_set);
         let process = if self.marker.is_some() { Some(self.process()) } else { None };
         let grant = Grant { process, ..grant }.in_memory(self.incarnation()).under(config);
         (Reply::Granted(grant), record)
@@ -102,7 +102,7 @@ impl MemoryNode {
             let evidence = AofEvidence {
                 earlier_process: &self.address,
                 was_synced: true,
-                max_ttl: marker.charter.max_ttl,
+                max_ttl: marker.node_set.max_ttl,
                 mode: AofMode::Durable,
                 was_promoted: false,
                 is_outside_roster: false,
@@ -166,7 +166,7 @@ impl MemoryNode {
 
     /// Applies `request` to the marker. Returns the new marker, or `None` if it does not change.
     fn changed_marker(&self, server: &ServerState, request: &MarkRequest, now: Instant) -> Option<Marker> {
-        let config = request.charter;
+        let config = request.node_set;
 
         match request.mark {
             Mark::Quarantine { incarnation, lasts } => {
@@ -181,7 +181,7 @@ impl MemoryNode {
                     return None;
                 }
 
-                Some(Marker { charter: config, ..marker })
+                Some(Marker { node_set: config, ..marker })
             }
             Mark::Admit { floor } => {
                 let marker = server.marker?;
@@ -190,7 +190,7 @@ impl MemoryNode {
                 }
 
                 let floor = marker.floor.max(Some(floor));
-                Some(Marker { charter: config, floor, provisional: false, ..marker })
+                Some(Marker { node_set: config, floor, provisional: false, ..marker })
             }
             Mark::AdmitProvisionally { floor, after } => {
                 let marker = server.marker?;
@@ -198,7 +198,7 @@ impl MemoryNode {
                     return None;
                 }
 
-                Some(Marker { charter: config, floor: Some(floor), provisional: true, ..marker })
+                Some(Marker { node_set: config, floor: Some(floor), provisional: true, ..marker })
             }
             Mark::Init { incarnation, floor } => {
                 if server.marker.is_some_and(|marker| request.has_lost_to(&marker)) {
@@ -216,7 +216,7 @@ impl MemoryNode {
                 // quarantine.
                 let marker = server.marker?;
                 let floor = marker.floor.map(|old| old.max(floor));
-                Some(Marker { charter: config, floor, ..marker })
+                Some(Marker { node_set: config, floor, ..marker })
             }
         }
     }

@@ -289,7 +289,7 @@ impl Driver {
     /// includes the counter bound (`ceiling`) only in that case. Always true for a node without the
     /// restart guard, which has no marker.
     pub(crate) fn is_current(&self, node: usize, probed: &Identity) -> bool {
-        match self.nodes[node].standing() {
+        match self.nodes[node].memory_status() {
             MemoryStatus::Unguarded => true,
             MemoryStatus::Unknown => false,
             MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => probed.ceiling.is_some(),

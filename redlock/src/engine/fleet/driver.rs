@@ -107,7 +107,7 @@ impl Driver {
 
     /// The known status of each node's marker. Does not contact the nodes.
     pub(crate) fn statuses(&self) -> Vec<MemoryStatus> {
-        self.nodes.iter().map(|node| node.standing()).collect()
+        self.nodes.iter().map(|node| node.memory_status()).collect()
     }
 
     /// Whether all nodes keep a wait queue.
@@ -307,7 +307,7 @@ impl Driver {
     /// quarantine.
     fn quarantine(&self, node: usize) -> Option<ObstacleKind> {
         let node = self.nodes.get(node)?;
-        let status = node.standing();
+        let status = node.memory_status();
         let time = node.clock().map(|clock| clock.at(self.env.now()));
 
         ObstacleKind::of_marker(status, time)

@@ -242,7 +242,7 @@ impl<'a> NodeMonitor<'a> {
             seen.push(self.restart_guard.rules.observed(
                 before[index],
                 counter_bounds[index],
-                node.standing(),
+                node.memory_status(),
             ));
         }
         seen

@@ -80,12 +80,12 @@ pub(crate) fn probe_quorum<'a>(
             // Once a quorum of admitted nodes has replied, the deadline is final. Later replies
             // must not extend it.
             if reply.is_ok() && !wait.has_admitted_quorum() {
-                wait.replied.push(nodes[index].standing());
+                wait.replied.push(nodes[index].memory_status());
                 if let Some(deadline) = wait.new_deadline(probes.len(), env.now()) {
                     limit = env.sleep_until(deadline);
                 }
             }
-            statuses[index] = nodes[index].standing();
+            statuses[index] = nodes[index].memory_status();
             replies[index] = reply;
         }
 
@@ -96,7 +96,7 @@ pub(crate) fn probe_quorum<'a>(
             let Some((index, reply)) = before(env, Some(deadline), probes.next()).await.flatten() else {
                 break;
             };
-            statuses[index] = nodes[index].standing();
+            statuses[index] = nodes[index].memory_status();
             replies[index] = reply;
         }
 

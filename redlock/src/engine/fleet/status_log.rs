@@ -84,7 +84,7 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
         NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls => true,
         // Treat "not ready" as a refusal only if there is no usable connection, which the status
         // `Unknown` indicates. For example, the server may have reached its client limit.
-        NodeErrorKind::NotReady => node.standing() == MemoryStatus::Unknown,
+        NodeErrorKind::NotReady => node.memory_status() == MemoryStatus::Unknown,
         // The connection and the monitor log the other faults when they happen.
         _ => false,
     };

@@ -99,7 +99,7 @@ impl Call<'_> {
                 if end <= now
                     && let Some(floor) = floor(&view, node)
                 {
-                    admissions.push((node, MarkRequest::new(marker.charter, Mark::Admit { floor })));
+                    admissions.push((node, MarkRequest::new(marker.node_set, Mark::Admit { floor })));
                 }
             }
 

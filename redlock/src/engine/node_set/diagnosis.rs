@@ -104,5 +104,5 @@ fn has_trace_of_removal(view: &View<'_>, known: &Roster, node: &SeenNode<'_>) ->
 
     // A remaining node that has not settled in the new set shows that the change is unfinished.
     let mut markers = view.new_nodes().filter_map(|node| node.status.marker());
-    markers.any(|marker| marker.charter.epoch != number || marker.charter.stage != Stage::Settled)
+    markers.any(|marker| marker.node_set.epoch != number || marker.node_set.stage != Stage::Settled)
 }

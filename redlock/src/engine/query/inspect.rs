@@ -56,7 +56,7 @@ pub struct NodeView {
     /// The node's address, without credentials.
     pub address: Arc<str>,
     /// The known state of the node's data, which decides whether it may grant.
-    pub standing: MemoryStatus,
+    pub memory_status: MemoryStatus,
     /// The holder of the lock on this node, or why it did not reply.
     /// [`Locks::look`](crate::Locks::look) does not wait for nodes whose reply cannot change the
     /// result. They are shown with an error of the kind
@@ -93,7 +93,7 @@ impl LockView {
     /// restart guard covers. Quarantine errors use this to tell new nodes from nodes that have
     /// served locks.
     pub(crate) fn shows_use(&self) -> bool {
-        let guarded = self.nodes.iter().filter(|node| node.standing != MemoryStatus::Unguarded);
+        let guarded = self.nodes.iter().filter(|node| node.memory_status != MemoryStatus::Unguarded);
         guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some())
     }
 
@@ -111,7 +111,7 @@ impl LockView {
             content: node.reply().map_or(Content::Unknown, content),
             is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
             rejection: node.rejected().map(|rejected| rejected.rejection),
-            status: node.standing,
+            status: node.memory_status,
         });
         Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
     }
@@ -291,7 +291,7 @@ impl NodeView {
 
     /// Whether its marker lets the node grant new locks.
     pub fn may_grant(&self) -> bool {
-        self.standing.may_grant()
+        self.memory_status.may_grant()
     }
 
     /// The time until this node can grant the lock, unless it is renewed. `None` if the reply does

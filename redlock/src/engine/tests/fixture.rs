@@ -150,7 +150,7 @@ impl Fleet {
     }
 
     pub(super) fn marker(&self, store: usize) -> Marker {
-        self.stores[store].standing().marker().unwrap()
+        self.stores[store].memory_status().marker().unwrap()
     }
 
     /// Changes a marker as another client would.
@@ -159,7 +159,7 @@ impl Fleet {
     }
 
     pub(super) fn raise_floor(&self, store: usize, floor: u64) {
-        self.mark(store, self.marker(store).charter, Mark::Raise { floor });
+        self.mark(store, self.marker(store).node_set, Mark::Raise { floor });
     }
 
     pub(super) fn roster(&self, store: usize) -> Option<Roster> {

@@ -94,7 +94,7 @@ fn mixed_list_is_refused_at_the_start() {
 fn query_awaits_a_member_that_has_joined_another_fleet() {
     let fleet = beside_another_fleet();
     let incarnation = fleet.marker(2).incarnation;
-    fleet.mark(2, fleet.marker(3).charter, Mark::Init { incarnation, floor: 0 });
+    fleet.mark(2, fleet.marker(3).node_set, Mark::Init { incarnation, floor: 0 });
     fleet.inspect();
     let vote = fleet.vote(2);
     assert!(matches!(vote, Err(Rejection::Foreign(mismatch)) if mismatch.hides_holders()), "{vote:?}");
@@ -132,7 +132,7 @@ fn excluded_server_gets_no_roster() {
 #[test]
 fn server_with_other_settings_gets_no_roster() {
     let fleet = Fleet::new(3);
-    let other = NodeSetConfig { quorum: 3, ..fleet.marker(0).charter };
+    let other = NodeSetConfig { quorum: 3, ..fleet.marker(0).node_set };
     fleet.mark(0, other, Mark::Raise { floor: 0 });
     fleet.set_roster(0, "");
     fleet.set_roster(1, "");
@@ -140,7 +140,7 @@ fn server_with_other_settings_gets_no_roster() {
     fleet.time.advance(TTL);
     fleet.inspect();
 
-    assert_eq!(fleet.marker(0).charter, other);
+    assert_eq!(fleet.marker(0).node_set, other);
     assert_eq!(fleet.roster(0), None);
     assert!(fleet.roster(1).is_some(), "a member gets it");
 }
@@ -162,7 +162,7 @@ fn server_that_returns_to_its_address_gets_a_quarantine() {
 #[test]
 fn half_of_the_nodes_in_a_later_set_stop_a_start() {
     let fleet = Fleet::new(4);
-    let later = NodeSetConfig { epoch: 1, ..fleet.marker(0).charter };
+    let later = NodeSetConfig { epoch: 1, ..fleet.marker(0).node_set };
     for node in 0..2 {
         fleet.mark(node, later, Mark::Raise { floor: 0 });
     }

@@ -15,7 +15,7 @@ fn roster_precedes_the_marker() {
     fleet.fail(0..1, Call::SwapRoster);
     fleet.inspect();
 
-    assert_eq!(fleet.stores[0].standing(), MemoryStatus::Unmarked(None));
+    assert_eq!(fleet.stores[0].memory_status(), MemoryStatus::Unmarked(None));
     assert_eq!(fleet.marker(1).floor, None);
     assert!(fleet.roster(1).is_some());
 }
@@ -28,7 +28,7 @@ fn marker_that_changes_during_the_write_of_the_roster_is_kept() {
 
     let incarnation = Incarnation::new(7);
     fleet.interrupt(fleet.monitor().inspect(), || {
-        fleet.mark(0, fleet.marker(1).charter, Mark::Quarantine { incarnation, lasts: MAX_TTL });
+        fleet.mark(0, fleet.marker(1).node_set, Mark::Quarantine { incarnation, lasts: MAX_TTL });
     });
 
     assert_eq!(fleet.marker(0).incarnation, incarnation);
@@ -48,7 +48,7 @@ fn lost_roster_is_restored_by_running_and_by_new_clients() {
 }
 
 fn add_set(fleet: &Fleet, address: &str) -> bool {
-    let mut added = Roster::empty(fleet.marker(0).charter.fleet);
+    let mut added = Roster::empty(fleet.marker(0).node_set.fleet);
     added.add(1, &Members::of([address]));
 
     let update = roster::update(fleet.driver(), 0, RosterCopy::Unread, SECOND, |stored| {
@@ -105,7 +105,7 @@ fn short_quarantines_that_cannot_be_replaced_end_leases() {
     let fleet = Fleet::new(3);
     let guard = fleet.acquire();
     fleet.fail(0..2, Call::Mark);
-    let short = NodeSetConfig { max_ttl: SECOND, ..fleet.marker(0).charter };
+    let short = NodeSetConfig { max_ttl: SECOND, ..fleet.marker(0).node_set };
     for node in 0..2 {
         fleet.mark(
             node,
@@ -159,10 +159,10 @@ fn init_founds_a_fleet_on_the_same_server_for_every_list() {
 #[test]
 fn init_with_other_settings_founds_another_fleet() {
     let fleet = Fleet::new(3);
-    let earlier = fleet.marker(0).charter.fleet;
+    let earlier = fleet.marker(0).node_set.fleet;
     fleet.run(fleet.builder(0..3).max_ttl(TTL).init()).unwrap();
 
-    assert_ne!(fleet.marker(0).charter.fleet, earlier);
+    assert_ne!(fleet.marker(0).node_set.fleet, earlier);
 }
 
 #[test]
@@ -210,15 +210,15 @@ fn probe_of_a_changing_or_new_marker_needs_a_verdict() {
     let store = &*fleet.stores[0];
     let identity = fleet.run(fleet.store(0).probe()).unwrap();
     let now = fleet.time.now();
-    assert!(!restart_guard.note_probe(0, store, &identity, store.standing(), now));
+    assert!(!restart_guard.note_probe(0, store, &identity, store.memory_status(), now));
     assert!(restart_guard.note_probe(0, store, &identity, MemoryStatus::Unknown, now));
 
     fleet.mark(
         0,
-        fleet.marker(0).charter,
+        fleet.marker(0).node_set,
         Mark::Quarantine { incarnation: Incarnation::new(7), lasts: MAX_TTL },
     );
-    assert!(restart_guard.note_probe(0, store, &identity, store.standing(), now));
+    assert!(restart_guard.note_probe(0, store, &identity, store.memory_status(), now));
 }
 
 #[test]

@@ -18,18 +18,18 @@ fn new_set_settles_after_the_old_locks_and_above_their_tokens() {
     let fleet = Fleet::new(4);
     let change = removal_of_first(&fleet);
     fleet.run(change.open()).unwrap();
-    assert_eq!(fleet.marker(1).charter.stage, Stage::Open { nodes: 4, quorum: 3 });
-    assert_eq!(fleet.marker(1).charter.quorum, 2);
+    assert_eq!(fleet.marker(1).node_set.stage, Stage::Open { nodes: 4, quorum: 3 });
+    assert_eq!(fleet.marker(1).node_set.quorum, 2);
 
     let mut finish = Box::pin(change.finish());
     fleet.assert_pending(&mut finish, MAX_TTL);
     for node in 0..4 {
-        assert_eq!(fleet.marker(node).charter.stage, Stage::Closed);
+        assert_eq!(fleet.marker(node).node_set.stage, Stage::Closed);
     }
 
     fleet.raise_floor(0, HIGH_TOKEN);
     fleet.run(finish).unwrap();
-    assert_eq!(fleet.marker(1).charter.stage, Stage::Settled);
+    assert_eq!(fleet.marker(1).node_set.stage, Stage::Settled);
     assert!(fleet.marker(1).floor >= Some(HIGH_TOKEN));
 }
 
@@ -126,13 +126,13 @@ fn needed_node_passes_its_quarantine_before_the_opening() {
     assert!(matches!(fleet.server(1).marks[..], [Mark::Quarantine { .. }]));
     assert!(fleet.roster(0).unwrap().plan.is_some());
     assert_eq!(fleet.roster(1).unwrap().outside, Some(0));
-    assert_eq!(fleet.marker(0).charter.epoch, 0);
+    assert_eq!(fleet.marker(0).node_set.epoch, 0);
 
     fleet.raise_floor(0, HIGH_TOKEN);
     fleet.run(open).unwrap();
     assert!(fleet.marker(1).floor >= Some(HIGH_TOKEN));
-    assert_eq!(fleet.marker(0).charter.quorum, 2);
-    assert_eq!(fleet.marker(0).charter.stage, Stage::Open { nodes: 1, quorum: 1 });
+    assert_eq!(fleet.marker(0).node_set.quorum, 2);
+    assert_eq!(fleet.marker(0).node_set.stage, Stage::Open { nodes: 1, quorum: 1 });
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn change_is_validated_again_after_the_quarantine_of_the_added_node() {
         fleet.server(1).instance = Some("same".to_owned());
     });
     assert_fails(&result, "node1 is the same server as node0");
-    assert_eq!(fleet.marker(0).charter.epoch, 0);
+    assert_eq!(fleet.marker(0).node_set.epoch, 0);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn repeated_opening_writes_nothing_once_the_old_set_is_shut_out() {
 
         fleet.stores[1].flush();
         fleet.run(change.open()).unwrap();
-        assert_eq!(fleet.stores[1].standing(), MemoryStatus::Unmarked(None));
+        assert_eq!(fleet.stores[1].memory_status(), MemoryStatus::Unmarked(None));
     }
 }
 

@@ -42,7 +42,7 @@ fn reply_does_not_count_if_its_server_has_changed_meanwhile() {
     let inspection = inspect(fleet.driver(), name(), SECOND);
     let view = fleet.interrupt(inspection, || {
         let quarantine = Mark::Quarantine { incarnation: Incarnation::new(7), lasts: MAX_TTL };
-        fleet.mark(0, fleet.marker(0).charter, quarantine);
+        fleet.mark(0, fleet.marker(0).node_set, quarantine);
     });
     assert_eq!(view.occupancy(), Occupancy::Unknown);
 }

@@ -106,8 +106,8 @@ impl wrapper::NodeWrapper for Server {
         self.state().clock.or(present)
     }
 
-    fn standing(&self) -> MemoryStatus {
-        if self.state().is_down { MemoryStatus::Unknown } else { self.store().standing() }
+    fn memory_status(&self) -> MemoryStatus {
+        if self.state().is_down { MemoryStatus::Unknown } else { self.store().memory_status() }
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {

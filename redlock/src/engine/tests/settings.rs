@@ -9,7 +9,7 @@ fn configured_drift_and_quorum_reach_the_rules() {
 
     assert!(guard.remaining() <= 8 * SECOND);
     assert!(client.client.driver.restart_guard.as_ref().unwrap().rules.quarantine >= 36 * SECOND);
-    assert_eq!(fleet.marker(1).charter.quorum, 3);
+    assert_eq!(fleet.marker(1).node_set.quorum, 3);
 }
 
 #[test]
@@ -18,7 +18,7 @@ fn defaults_trust_neither_an_aof_nor_eviction() {
     let settings = &fleet.locks.client.settings;
 
     assert!(!settings.trust_aof && !settings.allow_eviction);
-    assert_eq!(fleet.marker(0).charter.max_ttl, MAX_TTL);
+    assert_eq!(fleet.marker(0).node_set.max_ttl, MAX_TTL);
 }
 
 #[test]

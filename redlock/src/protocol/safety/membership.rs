@@ -1,7 +1,7 @@
 //! Decides which servers are members of a client's node set.
 //!
 //! A fleet is the nodes that vote together. A node set is a numbered version of their list, and
-//! `epoch` is its number. A node's marker names both in its `charter`. A node is admitted once a
+//! `epoch` is its number. A node's marker names both in its `node_set`. A node is admitted once a
 //! client has ended its quarantine.
 //!
 //! The proofs assume that each address is one distinct server with continuous data. These rules
@@ -375,11 +375,11 @@ impl Findings<'_> {
     fn step_after_return(&self, marker: Marker) -> Step {
         // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would
         // have the wrong length.
-        if marker.charter.max_ttl != self.agreed.ours.max_ttl {
+        if marker.node_set.max_ttl != self.agreed.ours.max_ttl {
             return Step::Wait;
         }
 
-        Step::Quarantine(marker.charter)
+        Step::Quarantine(marker.node_set)
     }
 }
 
@@ -424,7 +424,7 @@ fn is_outside_fleet(node: usize, fleet: Option<u64>, seen: &[ObservedNode]) -> b
 
 /// The fleet in the node's present marker.
 fn fleet_of(node: &ObservedNode) -> Option<u64> {
-    node.status.marker().map(|marker| marker.charter.fleet)
+    node.status.marker().map(|marker| marker.node_set.fleet)
 }
 
 fn members_of(list: &[Entry<'_>]) -> Members {
@@ -448,7 +448,7 @@ fn may_have_unread_roster(fleet: u64, list: &[Entry<'_>]) -> bool {
 
 /// Whether two markers name the same incarnation in the same fleet.
 pub(super) fn is_same_member(one: &Marker, other: &Marker) -> bool {
-    one.incarnation == other.incarnation && one.charter.fleet == other.charter.fleet
+    one.incarnation == other.incarnation && one.node_set.fleet == other.node_set.fleet
 }
 
 /// Whether this node is the same server as one that comes earlier in the list. Servers are compared

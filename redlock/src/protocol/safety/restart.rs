@@ -6,7 +6,7 @@
 //! waits for another `maxExpiration`. It then gets a provisional floor, which is derived from the
 //! time.
 //!
-//! A node's marker vanishes with its data. The marker's `charter` names the fleet, which is the
+//! A node's marker vanishes with its data. The marker's `node_set` names the fleet, which is the
 //! nodes that vote together. Its `epoch` is the number of the node set. A node is *admitted* once
 //! its marker has a floor.
 
@@ -281,9 +281,9 @@ fn step_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: Nod
 /// floor, and a foreign one is left alone.
 fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
     let is_admitted = marker.floor.is_some();
-    let fleet = marker.charter.fleet;
+    let fleet = marker.node_set.fleet;
 
-    match mismatch(&marker.charter, &agreed.ours, sets) {
+    match mismatch(&marker.node_set, &agreed.ours, sets) {
         None if !is_admitted => Step::Wait,
         None if marker.provisional => Step::Confirm,
         None => Step::Rest,

@@ -18,7 +18,7 @@ use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Rost
 pub(crate) type MarkerId = (Incarnation, NodeSetConfig);
 
 pub(crate) fn marker_id(status: MemoryStatus) -> Option<MarkerId> {
-    status.marker().map(|marker| (marker.incarnation, marker.charter))
+    status.marker().map(|marker| (marker.incarnation, marker.node_set))
 }
 
 /// The parts of a marker that a verdict applies to.
@@ -294,7 +294,7 @@ impl Verdicts {
         let mut nodes = vec![None; judgement.seen.len()];
         for (node, member) in judgement.seen.iter().enumerate() {
             let Some(marker) = member.status.marker() else { continue };
-            if marker.charter.fleet != fleet {
+            if marker.node_set.fleet != fleet {
                 continue;
             }
             markers[node] = Some(marker);

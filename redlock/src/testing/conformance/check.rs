@@ -116,7 +116,7 @@ pub enum Need {
     Durable,
     /// [`Abilities::settable_clock`].
     SettableClock,
-    /// A [`standing`](crate::node::Node::standing) that is not [`MemoryStatus::Unguarded`].
+    /// A [`memory_status`](crate::node::Node::memory_status) that is not [`MemoryStatus::Unguarded`].
     Marker,
     /// [`MemoryStatus::Unguarded`].
     NoMarker,
@@ -183,8 +183,8 @@ impl fmt::Display for Need {
             Self::LateEndsInTime => "for nodes whose late grants end in time (`Abilities::late_requests`)",
             Self::Durable => "for durable nodes (`Abilities::durability`)",
             Self::SettableClock => "for nodes whose clock can be set (`Abilities::settable_clock`)",
-            Self::Marker => "for nodes with a marker (`Node::standing`)",
-            Self::NoMarker => "for nodes without a marker (`Node::standing`)",
+            Self::Marker => "for nodes with a marker (`Node::memory_status`)",
+            Self::NoMarker => "for nodes without a marker (`Node::memory_status`)",
             Self::Pausing => "the store cannot be stopped here (`Subject::pausing`)",
             Self::Restarting => "the store cannot be restarted here (`Subject::restarting`)",
             Self::Forgetting => "the store cannot be made to forget here (`Subject::forgetting`)",

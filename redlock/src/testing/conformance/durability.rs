@@ -14,7 +14,7 @@ use crate::node::{
 
 checks! {
     another_clients_mark_is_seen [Marker]:
-        "A marker change shows in `Node::standing`, for other clients too once they have sent a request.";
+        "A marker change shows in `Node::memory_status`, for other clients too once they have sent a request.";
     a_grant_names_the_memory_that_holds_it [Marker]:
         "A grant, and the node itself, name the memory that the marker names.";
     a_quarantine_grants_nothing_new [Marker]:
@@ -24,7 +24,7 @@ checks! {
         "A quarantine counts from the creation of the marker, on the node's own clock, and cannot be ended early.";
     to_init_admits_at_once [Marker]:
         "To say that nobody holds a lock admits the node at once, in the memory that it has.";
-    to_join_changes_the_charter_alone [Marker]: "Joining changes the charter alone, and only in quarantine.";
+    to_join_changes_the_node_set_alone [Marker]: "Joining changes the node set alone, and only in quarantine.";
     counters_begin_above_the_floor [Marker, Fencing]:
         "Fencing counters begin above the floor, which is never lowered.";
     a_node_that_forgot_grants_nothing [Marker, Forgetting]:
@@ -54,7 +54,7 @@ async fn quarantined(fixture: &Fixture, lasts: Duration) -> TestResult<Marker> {
     let incarnation = Incarnation::new(fixture.now().as_nanos());
     let marker = marked(mark(fixture, Mark::Quarantine { incarnation, lasts }).await?)?;
 
-    let is_new = marker.incarnation == incarnation && marker.floor.is_none() && marker.charter == node_set();
+    let is_new = marker.incarnation == incarnation && marker.floor.is_none() && marker.node_set == node_set();
     ensure!(is_new, "the marker of a new memory in quarantine"; "{marker:?}");
     Ok(marker)
 }
@@ -75,12 +75,12 @@ async fn is_granted(fixture: &Fixture, client: &Client, claim: &Claim) -> TestRe
 }
 
 async fn another_clients_mark_is_seen(fixture: Fixture) -> TestResult {
-    let before = marked(fixture.one().node.standing())?;
+    let before = marked(fixture.one().node.memory_status())?;
     let floor = fixture.one().node_micros().0 + 2_000_000;
     let raised = marked(mark(&fixture, Mark::Raise { floor }).await?)?;
 
-    let now = fixture.one().node.standing();
-    ensure!(now == MemoryStatus::Marked(raised), "`Node::standing` matches the result of the change";
+    let now = fixture.one().node.memory_status();
+    ensure!(now == MemoryStatus::Marked(raised), "`Node::memory_status` matches the result of the change";
         "{now:?} and {raised:?}");
 
     let expected = Marker { floor: before.floor.map(|old| old.max(floor)), ..before };
@@ -109,7 +109,7 @@ async fn roster_is_swapped_atomically(fixture: Fixture) -> TestResult {
 }
 
 async fn a_grant_names_the_memory_that_holds_it(fixture: Fixture) -> TestResult {
-    let marker = marked(fixture.one().node.standing())?;
+    let marker = marked(fixture.one().node.memory_status())?;
     for client in [fixture.one(), fixture.other()] {
         let claim = fixture.claim()?;
         let granted = client.acquire(&claim, fixture.long()).await?.granted("a free name")?;
@@ -218,17 +218,17 @@ async fn to_init_admits_at_once(fixture: Fixture) -> TestResult {
     Ok(())
 }
 
-async fn to_join_changes_the_charter_alone(fixture: Fixture) -> TestResult {
+async fn to_join_changes_the_node_set_alone(fixture: Fixture) -> TestResult {
     let joined = NodeSetConfig { epoch: 1, nodes: 3, quorum: 2, ..node_set() };
 
-    let before = marked(fixture.one().node.standing())?;
+    let before = marked(fixture.one().node.memory_status())?;
     let after = marked(fixture.one().mark(MarkRequest::new(joined, Mark::Join)).await?)?;
     ensure!(before == after, "nobody joins a node that was admitted"; "{before:?} and {after:?}");
 
     let before = quarantined(&fixture, MINUTE).await?;
     let after = marked(fixture.one().mark(MarkRequest::new(joined, Mark::Join)).await?)?;
-    let expected = Marker { charter: joined, ..before };
-    ensure!(after == expected, "joining changes the charter, and nothing else";
+    let expected = Marker { node_set: joined, ..before };
+    ensure!(after == expected, "joining changes the node set, and nothing else";
         "{after:?} instead of {expected:?}");
 
     admitted(&fixture).await
@@ -253,7 +253,7 @@ async fn counters_begin_above_the_floor(fixture: Fixture) -> TestResult {
     }
 
     fixture.stage.init(fixture.one()).await?;
-    let marker = marked(fixture.one().node.standing())?;
+    let marker = marked(fixture.one().node.memory_status())?;
     ensure!(marker.floor.is_some_and(|at| at >= floor), "a floor that initialising does not lower";
         "{:?} instead of {floor}", marker.floor);
 
@@ -291,7 +291,7 @@ async fn wait_until_unmarked(client: &Client) -> TestResult {
                 return Ok(Err(violation.found));
             }
 
-            match client.node.standing() {
+            match client.node.memory_status() {
                 MemoryStatus::Unmarked(_) => Ok(Ok(())),
                 _ => Ok(Err("a marker".to_owned())),
             }

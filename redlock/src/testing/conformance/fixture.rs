@@ -225,7 +225,7 @@ impl Fixture {
             }
 
             for client in [&self.stage.one, &self.stage.elsewhere] {
-                if self.stage.is_guarded() && !is_admitted(client.node.standing()) {
+                if self.stage.is_guarded() && !is_admitted(client.node.memory_status()) {
                     let found = match self.stage.init(client).await {
                         Ok(status) => format!("{status:?}"),
                         Err(violation) => violation.found,
@@ -253,8 +253,8 @@ impl Fixture {
     }
 
     fn agreed(&self) -> Result<(), String> {
-        let one = self.one().node.standing();
-        let other = self.other().node.standing();
+        let one = self.one().node.memory_status();
+        let other = self.other().node.memory_status();
         if one == other { Ok(()) } else { Err(format!("{one:?} and {other:?}")) }
     }
 }

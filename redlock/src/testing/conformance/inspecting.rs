@@ -160,7 +160,7 @@ async fn without_a_marker_there_is_nothing_to_mark(fixture: Fixture) -> TestResu
     };
     ensure!(is_refused, "no marker is made where none is kept"; "{marked:?}");
 
-    let status = fixture.one().node.standing();
+    let status = fixture.one().node.memory_status();
     ensure!(status == MemoryStatus::Unguarded, "it still keeps no marker"; "{status:?}");
     Ok(())
 }

@@ -80,7 +80,7 @@ impl Stage {
         for client in [&stage.one, &stage.other, &stage.elsewhere] {
             client.connect().await?;
         }
-        stage.status = stage.one.node.standing();
+        stage.status = stage.one.node.memory_status();
 
         let stage = Arc::new(stage);
         Fixture::new(&stage, "opening").be_ready().await?;

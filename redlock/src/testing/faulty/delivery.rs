@@ -31,7 +31,7 @@ pub(super) struct Seen {
 
 impl Seen {
     pub(super) fn of(node: &dyn Node) -> Self {
-        Self { clock: node.clock(), status: node.standing(), incarnation: node.incarnation() }
+        Self { clock: node.clock(), status: node.memory_status(), incarnation: node.incarnation() }
     }
 
     fn taken(&self) -> Option<Instant> {
@@ -196,7 +196,7 @@ impl FaultyNode {
         let event = Event { at: self.env.now(), op: what.op, name: what.name.clone(), owner: what.owner };
         lock(&self.log).push(event);
 
-        if what.is_outdated(self.node.standing()) {
+        if what.is_outdated(self.node.memory_status()) {
             let detail = "the node has another marker";
             return Err(self.error(NodeErrorKind::NotReady, Effect::None, detail));
         }

@@ -94,7 +94,7 @@ impl NodeWrapper for FaultyNode {
         self.seen().clock
     }
 
-    fn standing(&self) -> MemoryStatus {
+    fn memory_status(&self) -> MemoryStatus {
         self.seen().status
     }
 

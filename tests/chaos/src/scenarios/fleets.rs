@@ -195,8 +195,8 @@ fn stray_member(fixture: &Fixture) -> Result {
 }
 
 fn fleet_of(locks: &Locks, node: usize) -> Option<u64> {
-    match locks.nodes()[node].standing() {
-        MemoryStatus::Marked(marker) => Some(marker.charter.fleet),
+    match locks.nodes()[node].memory_status() {
+        MemoryStatus::Marked(marker) => Some(marker.node_set.fleet),
         _ => None,
     }
 }

@@ -134,7 +134,7 @@ fn edited_list(fixture: &Fixture) -> Result {
         Ok(attempt.is_err_and(|error| format!("{error:#}").contains("redlock nodes")))
     })?;
 
-    match edited.nodes()[2].standing() {
+    match edited.nodes()[2].memory_status() {
         MemoryStatus::Marked(_) => bad("a server at an unknown address has got a marker"),
         _ => Ok(Finding::Good),
     }

@@ -120,7 +120,7 @@ fn replaced_node(fixture: &Fixture) -> Result {
 }
 
 pub(super) fn is_admitted(node: &dyn Node) -> bool {
-    matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some())
+    matches!(node.memory_status(), MemoryStatus::Marked(marker) if marker.floor.is_some())
 }
 
 const ALL: &[usize] = &[0, 1, 2];
@@ -214,8 +214,8 @@ fn added_nodes(fixture: &Fixture) -> Result {
 }
 
 fn is_admitted_to_first_set(node: &dyn Node) -> bool {
-    let MemoryStatus::Marked(marker) = node.standing() else { return false };
-    marker.floor.is_some() && marker.charter.epoch == 0
+    let MemoryStatus::Marked(marker) = node.memory_status() else { return false };
+    marker.floor.is_some() && marker.node_set.epoch == 0
 }
 
 /// The client whose proxies the operator uses.

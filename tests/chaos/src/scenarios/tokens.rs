@@ -154,7 +154,7 @@ fn incarnation(node: &Arc<dyn Node>) -> Option<Incarnation> {
 
 /// Whether a node has a floor that is not provisional.
 fn has_final_floor(node: &Arc<dyn Node>) -> bool {
-    matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional)
+    matches!(node.memory_status(), MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional)
 }
 
 fn memcached_tokens(fixture: &Fixture) -> Result {
@@ -259,7 +259,7 @@ fn absent_tokens(fixture: &Fixture) -> Result {
 }
 
 fn marker(locks: &Locks, node: usize) -> Option<Marker> {
-    match locks.nodes()[node].standing() {
+    match locks.nodes()[node].memory_status() {
         MemoryStatus::Marked(marker) => Some(marker),
         _ => None,
     }

@@ -51,7 +51,7 @@ fn connect(fleet: &RedisFleet) -> Locks {
 }
 
 fn marker(locks: &Locks, node: usize) -> Option<Marker> {
-    match locks.nodes()[node].standing() {
+    match locks.nodes()[node].memory_status() {
         MemoryStatus::Marked(marker) => Some(marker),
         _ => None,
     }

@@ -248,7 +248,7 @@ impl World {
             .swap_roster(Vec::new(), identity.roster.unwrap_or_default())
             .await
             .expect("a table in memory");
-        server().mark(MarkRequest::new(marker.charter, mark)).await.expect("a table in memory");
+        server().mark(MarkRequest::new(marker.node_set, mark)).await.expect("a table in memory");
 
         // A rival gets time to come and go before the next renewal.
         self.pause(holder, self.sim.now() + validity * 3 / 4);

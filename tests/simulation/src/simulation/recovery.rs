@@ -248,7 +248,8 @@ impl Scene {
         // The clients of a replaced list must not admit any node.
         let is_replaced = members.iter().any(|&node| self.refuses(node, list));
         let is_in_other_set = |node| {
-            let is_other = self.marker(node).is_some_and(|marker| !marker.charter.serves(list.number as u64));
+            let is_other =
+                self.marker(node).is_some_and(|marker| !marker.node_set.serves(list.number as u64));
             !self.sets.proposed.is_empty() && (is_other || (is_replaced && !self.serves(node, list)))
         };
         let is_excused = |node| {

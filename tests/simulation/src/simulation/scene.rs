@@ -199,7 +199,7 @@ impl Scene {
                 if was_admitted != is_admitted || matches!(mark, Mark::Admit { .. } | Mark::Raise { .. }) {
                     self.health.set_admitted(*node, *is_admitted, self.now);
                 }
-                let config = self.marker(*node).map_or(*config, |marker| marker.charter);
+                let config = self.marker(*node).map_or(*config, |marker| marker.node_set);
                 self.health.set_stage(*node, config, self.now);
                 let old = is_admitted.then(|| self.fleets.admitted_in.insert(*node, config.fleet)).flatten();
                 if matches!(mark, Mark::Init { .. }) && old.is_some_and(|old| old != config.fleet) {

@@ -417,7 +417,7 @@ fn is_retry(scene: &Scene, new: &Hold) -> bool {
 /// Whether a node of the process is open to two sets.
 fn is_in_change(scene: &Scene, process: usize) -> bool {
     let mut markers = scene.members_of(process).into_iter().filter_map(|node| scene.marker(node));
-    markers.any(|marker| matches!(marker.charter.stage, Stage::Open { .. }))
+    markers.any(|marker| matches!(marker.node_set.stage, Stage::Open { .. }))
 }
 
 fn of_command(

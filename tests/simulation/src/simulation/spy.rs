@@ -265,7 +265,7 @@ impl NodeWrapper for Spy {
             if was_cut_off {
                 *self.reconnected_at.lock().unwrap() = Some(self.ledger.env.now());
             }
-            let status = self.address.server().standing();
+            let status = self.address.server().memory_status();
             let is_admitted = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some());
             if let Some(process) = self.process.filter(|_| is_admitted) {
                 let node = self.address.binding().node;
@@ -371,9 +371,9 @@ impl NodeWrapper for Spy {
         self.address.known()?.clock()
     }
 
-    fn standing(&self) -> MemoryStatus {
+    fn memory_status(&self) -> MemoryStatus {
         let known = self.address.known().filter(|_| !(self.forgets_marker && self.address.is_refused()));
-        let status = known.map_or(MemoryStatus::Unknown, |node| node.standing());
+        let status = known.map_or(MemoryStatus::Unknown, |node| node.memory_status());
         if let MemoryStatus::Marked(marker) = status
             && marker.floor.is_some()
         {

@@ -88,7 +88,7 @@ impl Watched {
     }
 
     fn floor(&self) -> Option<u64> {
-        match self.node.standing() {
+        match self.node.memory_status() {
             MemoryStatus::Marked(marker) => marker.floor,
             _ => None,
         }
@@ -232,7 +232,7 @@ impl NodeWrapper for Watched {
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move {
             let (node, mark, was_admitted) = (self.index, request.mark, self.is_admitted());
-            let config = request.charter;
+            let config = request.node_set;
             let status = Arc::clone(&self.node).mark(request).await?;
             let is_admitted = self.is_admitted();
             self.ledger.tell(&Event::Marked { node, mark, config, was_admitted, is_admitted });

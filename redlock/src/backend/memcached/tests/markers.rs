@@ -56,7 +56,7 @@ async fn probe_after_a_loss_of_data_has_no_counter_bound() {
         let session = fixture.shard().session().unwrap();
 
         assert_eq!(fixture.shard().read_identity(&session).await.unwrap().ceiling, None);
-        eventually(|| fixture.node.standing().marker().is_none()).await;
+        eventually(|| fixture.node.memory_status().marker().is_none()).await;
     }
 }
 
@@ -67,7 +67,7 @@ async fn flushed_marker_stays_invalid() {
 
     for _ in 0..2 {
         fixture.reconnect().await;
-        assert_eq!(fixture.node.standing().marker(), None);
+        assert_eq!(fixture.node.memory_status().marker(), None);
     }
 }
 
@@ -79,7 +79,7 @@ async fn evicted_canary_is_replaced_only_without_a_flush() {
         fixture.before("add", CANARY, event);
         fixture.reconnect().await;
 
-        assert_eq!(fixture.node.standing().marker(), None);
+        assert_eq!(fixture.node.memory_status().marker(), None);
     }
 }
 
@@ -89,7 +89,7 @@ async fn marker_of_another_process_is_invalid() {
     fixture.server().pid += 1;
     fixture.reconnect().await;
 
-    assert_eq!(fixture.node.standing(), MemoryStatus::Unmarked(Some(node_set())));
+    assert_eq!(fixture.node.memory_status(), MemoryStatus::Unmarked(Some(node_set())));
 }
 
 #[tokio::test]

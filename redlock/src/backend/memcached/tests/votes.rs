@@ -347,7 +347,11 @@ async fn missing_lock_proves_nothing_after_a_flush() {
     fixture.server().remove(MARKER);
     fixture.shard().inspect(name()).await.unwrap();
 
-    assert_eq!(fixture.node.standing(), MemoryStatus::Unmarked(None), "the engine judges the reply by this");
+    assert_eq!(
+        fixture.node.memory_status(),
+        MemoryStatus::Unmarked(None),
+        "the engine judges the reply by this"
+    );
 }
 
 /// All revokers write the same value, so the item that is read back may have been written by

@@ -29,7 +29,7 @@ impl Bench {
     }
 
     fn marker(&self) -> Option<Marker> {
-        match self.node.standing() {
+        match self.node.memory_status() {
             MemoryStatus::Marked(marker) => Some(marker),
             _ => None,
         }
@@ -65,7 +65,7 @@ fn unmarked_node_grants_and_restores_nothing() {
     bench.init();
     assert!(is_granted(&bench.acquire(A)));
     bench.node.flush();
-    assert_eq!(bench.node.standing(), MemoryStatus::Unmarked(None));
+    assert_eq!(bench.node.memory_status(), MemoryStatus::Unmarked(None));
     assert_eq!(bench.acquire(A), quarantined(None));
     assert_eq!(bench.extend_with(true), quarantined(None));
     assert!(!bench.release(A, None).was_held);

@@ -191,7 +191,7 @@ fn sign_interval(state: &NodeState) -> Duration {
     let Some(session) = state.connectivity.now().session().cloned() else { return MIN_SIGN_INTERVAL };
     let Some(marker) = session.marker.marker() else { return MIN_SIGN_INTERVAL };
 
-    (marker.charter.max_ttl / 4).clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)
+    (marker.node_set.max_ttl / 4).clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)
 }
 
 /// The replies that show how a server has replayed its AOF.
@@ -227,7 +227,7 @@ pub(crate) fn judge_restart(
     replay: Replay,
 ) -> AofVerdict {
     let Replay { roster, signature, info, now } = replay;
-    let config = earlier.marker.charter;
+    let config = earlier.marker.node_set;
 
     // Ignore a roster that belongs to another fleet.
     let is_outside_roster = match roster.and_then(|text| Roster::parse(&text)) {

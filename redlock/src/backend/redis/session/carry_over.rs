@@ -68,7 +68,7 @@ async fn has_kept_data(
 
     // Without a restart, only replication can have replaced the data.
     if earlier.process == server.run_id {
-        let may_be_replaced = may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?;
+        let may_be_replaced = may_have_followed(connection, server, earlier.marker.node_set.max_ttl).await?;
         return Ok(!may_be_replaced);
     }
 
@@ -92,7 +92,7 @@ async fn update(
     let script = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &state.protections));
     let update = MarkerUpdate {
         expected: marker.stored().cloned().unwrap_or_default(),
-        head: marker_text::head(text.marker.incarnation, &text.marker.charter),
+        head: marker_text::head(text.marker.incarnation, &text.marker.node_set),
         times: QuarantineTimes::Fixed { start: text.born, end: text.marker.until },
         floor: text.marker.floor,
         tail: marker_text::tail(is_synced, &server.run_id, &server.history),

@@ -93,7 +93,7 @@ async fn reply_that_shows_another_marker_has_it_read_again() {
         server.state().next_code = code::UNMARKED;
 
         assert_eq!(send(&node).await.unwrap_err().kind, NodeErrorKind::NotReady);
-        eventually(|| node.standing() == MemoryStatus::Unmarked(None)).await;
+        eventually(|| node.memory_status() == MemoryStatus::Unmarked(None)).await;
     }
 }
 

@@ -14,7 +14,7 @@ const NEW_HISTORY: (&str, &str) = ("master_replid", "b2");
 async fn keeps_marker(trusts_aof: bool, facts: &[(&str, &str)]) -> bool {
     let server = FakeRedis::marked().await;
     server.set(facts);
-    connect(server.config().trust_aof(trusts_aof)).await.standing().may_grant()
+    connect(server.config().trust_aof(trusts_aof)).await.memory_status().may_grant()
 }
 
 #[tokio::test]

@@ -80,8 +80,8 @@ impl NodeMonitor<'_> {
     /// leftovers from a node set change.
     async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
         let nodes = self.driver.nodes();
-        let Some(marker) = nodes.iter().find_map(|node| node.standing().marker()) else { return Ok(()) };
-        let fleet = marker.charter.fleet;
+        let Some(marker) = nodes.iter().find_map(|node| node.memory_status().marker()) else { return Ok(()) };
+        let fleet = marker.node_set.fleet;
         let number = self.restart_guard.rules.wanted.epoch;
         let list = Members::of(nodes.iter().map(|node| node.address()));
 

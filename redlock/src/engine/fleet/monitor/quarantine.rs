@@ -119,7 +119,7 @@ impl NodeMonitor<'_> {
 
     /// The latest known status of a node, in the form that an [`ObservedNode`] has.
     fn current_status(&self, node: usize) -> MemoryStatus {
-        self.restart_guard.rules.effective(self.driver.nodes()[node].standing())
+        self.restart_guard.rules.effective(self.driver.nodes()[node].memory_status())
     }
 
     /// Collects the facts about a node's clock that decide whether its quarantine may end.

@@ -167,11 +167,11 @@ impl FleetSnapshot {
             if has_final_floor
                 || (may_admit_alone && restart::provisional_floor(index, seen, agreed).is_some())
             {
-                let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
+                let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.node_set };
                 // Only the presence of a floor matters for the prediction, so 0 stands for any
                 // value.
                 let admitted =
-                    Marker { charter: config, floor: Some(0), provisional: !has_final_floor, ..marker };
+                    Marker { node_set: config, floor: Some(0), provisional: !has_final_floor, ..marker };
                 return Some((index, admitted));
             }
         }

@@ -198,7 +198,7 @@ fn change_without_an_admitted_node_names_the_action() {
             snapshot.usage = Usage::Used;
             for node in &mut snapshot.nodes {
                 let MemoryStatus::Marked(marker) = &mut node.status else { panic!() };
-                marker.charter.stage = Stage::Closed;
+                marker.node_set.stage = Stage::Closed;
             }
         })
     };

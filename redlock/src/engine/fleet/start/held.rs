@@ -30,7 +30,7 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
     let used: Vec<_> = driver
         .nodes()
         .iter()
-        .filter(|node| node.standing() != MemoryStatus::Unmarked(None))
+        .filter(|node| node.memory_status() != MemoryStatus::Unmarked(None))
         .cloned()
         .collect();
     let lists = held_locks(&*driver.env, &used, driver.node_timeout).await;

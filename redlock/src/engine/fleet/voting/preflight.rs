@@ -265,7 +265,7 @@ fn report_fork(driver: &Driver, criteria: Criteria) -> Report {
 
 /// Whether the node is in quarantine, which is the case until its marker has a floor.
 fn is_quarantined(node: &dyn Node) -> bool {
-    node.standing().marker().is_some_and(|marker| marker.floor.is_none())
+    node.memory_status().marker().is_some_and(|marker| marker.floor.is_none())
 }
 
 /// Examines all nodes concurrently, and predicts the cost of each one's restart.
@@ -284,7 +284,7 @@ fn examine<'a>(
 
         let mut costs = Vec::with_capacity(examined.len());
         for (node, result) in nodes.iter().zip(&examined) {
-            costs.push(restart::cost(result, node.abilities().durability, node.standing(), criteria));
+            costs.push(restart::cost(result, node.abilities().durability, node.memory_status(), criteria));
         }
         (examined, costs)
     })

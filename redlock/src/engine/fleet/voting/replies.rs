@@ -438,7 +438,7 @@ impl QueryValidator<'_> {
     /// Whether the restart guard covers every node.
     fn has_markers(&self) -> bool {
         self.restart_guard.is_some()
-            && self.driver.nodes.iter().all(|node| node.standing() != MemoryStatus::Unguarded)
+            && self.driver.nodes.iter().all(|node| node.memory_status() != MemoryStatus::Unguarded)
     }
 }
 

@@ -26,7 +26,7 @@ impl Driver {
     /// Probes a node, and judges the server that replies.
     pub(crate) async fn probe(&self, node: usize) -> Result<Identity, NodeError> {
         let store = &self.nodes[node];
-        let status = store.standing();
+        let status = store.memory_status();
         let sent = self.env.now();
 
         let identity = Arc::clone(store).probe().await?;
@@ -125,7 +125,7 @@ impl Driver {
     }
 
     fn needs_probe(&self, node: usize) -> bool {
-        let status = self.nodes[node].standing();
+        let status = self.nodes[node].memory_status();
         self.restart_guard
             .as_ref()
             .is_some_and(|restart_guard| restart_guard.state().verdicts.needs_probe(node, status))

@@ -38,7 +38,7 @@ pub struct NodeState {
     /// The node's identity, or why it cannot be reached.
     pub identity: Result<Identity, NodeError>,
     /// The known state of the node's data, which decides whether it may grant.
-    pub standing: MemoryStatus,
+    pub memory_status: MemoryStatus,
     /// The remaining quarantine time, by its own clock; `None` if it is not in quarantine.
     pub quarantined_for: Option<Duration>,
     /// How far its clock is ahead of this machine's wall clock, in microseconds. The error is up to
@@ -68,22 +68,22 @@ impl FleetView {
 impl NodeState {
     /// The number of the node set in the node's marker; `None` if it has no marker.
     pub fn node_set(&self) -> Option<u64> {
-        Some(self.standing.marker()?.charter.epoch)
+        Some(self.memory_status.marker()?.node_set.epoch)
     }
 
     /// Whether the node refuses clients that are configured with this node set.
     pub fn is_of_another_set(&self, node_set: u64) -> bool {
-        self.standing.marker().is_some_and(|marker| !marker.charter.serves(node_set))
+        self.memory_status.marker().is_some_and(|marker| !marker.node_set.serves(node_set))
     }
 
     /// Combines the result of a probe with the node's known marker and clock.
     pub(crate) fn of(node: &dyn Node, identity: Result<Identity, NodeError>, env: &dyn Env) -> Self {
-        let standing = node.standing();
+        let memory_status = node.memory_status();
         let reading = node.clock();
         let now = env.now();
         let time = reading.map(|reading| reading.at(now));
 
-        let quarantined_for = match ObstacleKind::of_marker(standing, time) {
+        let quarantined_for = match ObstacleKind::of_marker(memory_status, time) {
             Some(ObstacleKind::Quarantined { left, .. }) => Some(left),
             _ => None,
         };
@@ -96,7 +96,7 @@ impl NodeState {
             _ => None,
         };
 
-        Self { address: node.address().into(), identity, standing, quarantined_for, clock_ahead }
+        Self { address: node.address().into(), identity, memory_status, quarantined_for, clock_ahead }
     }
 }
 

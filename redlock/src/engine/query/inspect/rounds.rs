@@ -148,8 +148,8 @@ fn view(
         };
 
         let is_awaited = position.is_some();
-        let standing = if is_forked { MemoryStatus::Unknown } else { node.standing() };
-        nodes.push(NodeView { address, standing, answer, status, is_awaited });
+        let memory_status = if is_forked { MemoryStatus::Unknown } else { node.memory_status() };
+        nodes.push(NodeView { address, memory_status, answer, status, is_awaited });
     }
 
     LockView {

@@ -8,7 +8,7 @@ fn node(answer: Result<Inspection, NodeError>) -> NodeView {
         Ok(_) => ReplyStatus::Accepted(Validated::assumed(())),
         Err(_) => ReplyStatus::Missing,
     };
-    NodeView { address: "n".into(), standing: MemoryStatus::Unguarded, answer, status, is_awaited: true }
+    NodeView { address: "n".into(), memory_status: MemoryStatus::Unguarded, answer, status, is_awaited: true }
 }
 
 fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
@@ -66,7 +66,7 @@ fn empty_queue_of_a_node_that_cannot_grant_does_not_hide_waiters() {
     let mut view = LockView { has_queue: true, ..view(vec![queued, held(b"a", 1, 1), silent()]) };
     assert_eq!(view.waiters(), Some(0));
 
-    view.nodes[1].standing = MemoryStatus::Unmarked(None);
+    view.nodes[1].memory_status = MemoryStatus::Unmarked(None);
     assert_eq!(view.waiters(), Some(3));
 }
 
@@ -111,7 +111,7 @@ fn minority_is_no_holder() {
     assert!(unknown.holder().is_none() && !unknown.is_known() && !unknown.is_free());
     let mut open = view(vec![held(b"a", 1, 1), free(), free()]);
     assert!(open.holder().is_none() && open.is_free());
-    open.nodes[2].standing = MemoryStatus::Unmarked(None);
+    open.nodes[2].memory_status = MemoryStatus::Unmarked(None);
     assert!(!open.is_free(), "a node without a memory grants nothing");
 }
 
@@ -127,7 +127,7 @@ fn inspection_ends_when_the_result_is_certain() {
     assert!(settled(vec![a(), a(), b(), b(), free()], 0) && settled(vec![a(), b(), a(), b(), b()], 0));
     assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), no_reply_yet()], 1), "one each, and one free");
     let mut forgetful = view(vec![free(), free(), free(), no_reply_yet(), no_reply_yet()]);
-    forgetful.nodes[0].standing = MemoryStatus::Unmarked(None);
+    forgetful.nodes[0].memory_status = MemoryStatus::Unmarked(None);
     forgetful.nodes[0].status = rejected(Rejection::Forgetful);
     assert!(!forgetful.is_held_by_nobody() && !forgetful.is_settled(2), "what it forgot may be given back");
     forgetful.nodes[3] = node(free());

@@ -5,7 +5,7 @@
 //! Majorities of two sets that differ by one node intersect, so their clients may work
 //! concurrently. The next change may begin only when no client of the old set can hold a lock.
 //!
-//! A node's marker stores its configuration as `charter`. There, `epoch` is the number of the node
+//! A node's marker stores its configuration as `node_set`. There, `epoch` is the number of the node
 //! set.
 
 mod finish;
@@ -170,7 +170,7 @@ impl<'a> View<'a> {
         // Only look at the old nodes, because the node being added may have a marker from earlier
         // use.
         let old_nodes = nodes.iter().filter(|node| node.role != Role::Joins);
-        let configs: Vec<_> = old_nodes.filter_map(|node| Some(node.status.marker()?.charter)).collect();
+        let configs: Vec<_> = old_nodes.filter_map(|node| Some(node.status.marker()?.node_set)).collect();
         if let Some(theirs) = configs.iter().find(|config| config.max_ttl != plan.new.wanted.max_ttl) {
             return Err(Refusal::MaxTtl(theirs.max_ttl));
         }
@@ -192,7 +192,7 @@ impl<'a> View<'a> {
 
     /// The configuration in a node's marker, if it belongs to the fleet.
     pub(crate) fn config(&self, node: &SeenNode<'_>) -> Option<NodeSetConfig> {
-        let config = node.status.marker()?.charter;
+        let config = node.status.marker()?.node_set;
         if Some(config.fleet) != self.fleet {
             return None;
         }
@@ -363,7 +363,7 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
     }
 
     let theirs = match node.status {
-        MemoryStatus::Marked(marker) => marker.charter,
+        MemoryStatus::Marked(marker) => marker.node_set,
         MemoryStatus::Unmarked(_) => return true,
         MemoryStatus::Unguarded | MemoryStatus::Unknown => return false,
     };

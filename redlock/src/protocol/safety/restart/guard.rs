@@ -130,7 +130,7 @@ impl RestartGuard {
             Step::Wait | Step::Confirm => {
                 let marker = status.marker()?;
                 let mark = self.mark_for_waiting_node(node, marker, judgement, timing, fresh)?;
-                Some(MarkRequest::new(marker.charter, mark))
+                Some(MarkRequest::new(marker.node_set, mark))
             }
         }
     }
@@ -172,7 +172,7 @@ impl RestartGuard {
             return None;
         }
 
-        Some(MarkRequest::new(marker.charter, Mark::Raise { floor }))
+        Some(MarkRequest::new(marker.node_set, Mark::Raise { floor }))
     }
 
     /// The marker update that ends a quarantine, or makes a provisional floor final. `None` if the
@@ -252,7 +252,7 @@ impl RestartGuard {
         // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would
         // have the wrong length.
         let marker = status.marker()?;
-        if marker.charter.max_ttl != self.wanted.max_ttl {
+        if marker.node_set.max_ttl != self.wanted.max_ttl {
             return None;
         }
 
@@ -260,7 +260,7 @@ impl RestartGuard {
         // bad as losing data.
         if moved.by > 0 {
             let quarantine = Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine };
-            return Some(MarkRequest::new(marker.charter, quarantine));
+            return Some(MarkRequest::new(marker.node_set, quarantine));
         }
 
         // The clock was set back, so the node's counters may now be ahead of it. Base the floor on
@@ -276,7 +276,7 @@ impl RestartGuard {
             return None;
         }
 
-        Some(MarkRequest::new(marker.charter, Mark::Raise { floor: *min_floor }))
+        Some(MarkRequest::new(marker.node_set, Mark::Raise { floor: *min_floor }))
     }
 
     /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client

@@ -98,7 +98,7 @@ impl ShortQuarantines {
         for (index, (node, &time)) in seen.iter().zip(times).enumerate() {
             let Some(marker) = node.status.marker() else { continue };
 
-            if marker.charter.max_ttl >= guard.wanted.max_ttl {
+            if marker.node_set.max_ttl >= guard.wanted.max_ttl {
                 self.safe[index] = Some(marker.incarnation);
 
                 // Count the node only if it has just replied, because its marker may otherwise be

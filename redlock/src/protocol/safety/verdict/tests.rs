@@ -54,7 +54,7 @@ impl Client {
     }
 
     fn connect(&mut self, node: usize, marker: Marker, roster: &str) -> Effects {
-        let roster = RosterCopy::of(Some(format!("1 {}\n{roster}", marker.charter.fleet).as_bytes()));
+        let roster = RosterCopy::of(Some(format!("1 {}\n{roster}", marker.node_set.fleet).as_bytes()));
         let (status, time) =
             ((MemoryStatus::Unknown, MemoryStatus::Marked(marker)), Some(self.second * SECOND));
         self.verdicts
@@ -94,7 +94,7 @@ fn verdict_covers_only_the_probed_marker() {
 #[test]
 fn each_reply_shows_whether_its_set_is_open() {
     let client = Client::after_probes(3, OURS);
-    let under = |config| client.verdict_on(0, Marker { charter: config, ..admitted(0, 1, 0) });
+    let under = |config| client.verdict_on(0, Marker { node_set: config, ..admitted(0, 1, 0) });
     let next = NodeSetConfig { epoch: 1, nodes: 4, quorum: 3, ..config(1) };
     assert_eq!(under(next.at(Stage::Open { nodes: 3, quorum: 2 })), MEMBER);
     for theirs in [next.at(Stage::Closed), next, NodeSetConfig { max_ttl: Duration::MAX, ..config(1) }] {

@@ -110,7 +110,7 @@ fn holder_survives_a_minority_of_wrong_clocks() {
     let next = block_on(other.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     assert!(next.fencing_token() > token);
     eventually("every node counts again", || {
-        let is_admitted = |node: &std::sync::Arc<dyn redlock::node::Node>| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some());
+        let is_admitted = |node: &std::sync::Arc<dyn redlock::node::Node>| matches!(node.memory_status(), MemoryStatus::Marked(marker) if marker.floor.is_some());
         locks.nodes().iter().all(is_admitted)
     });
 }

@@ -22,7 +22,7 @@ fn divided_fleet() -> RedisFleet {
 }
 
 fn await_one_fleet(locks: &Locks, nodes: &[usize]) {
-    let fleet_of = |node| marker(locks, node).map(|marker| marker.charter.fleet);
+    let fleet_of = |node| marker(locks, node).map(|marker| marker.node_set.fleet);
     eventually("the nodes are admitted in one fleet", || {
         nodes.iter().all(|&node| is_admitted(locks, node) && fleet_of(node) == fleet_of(nodes[0]))
     });
@@ -39,7 +39,7 @@ fn third_node_joins_a_fleet_whose_roster_was_overwritten() {
     fleet.server(2).resume().unwrap();
     let locks = block_on(builder(&fleet).build()).unwrap();
     await_one_fleet(&locks, &[0, 1, 2]);
-    let whole = format!("1 {:016x}\n{sets}", marker(&locks, 0).unwrap().charter.fleet);
+    let whole = format!("1 {:016x}\n{sets}", marker(&locks, 0).unwrap().node_set.fleet);
     eventually("every node has the roster", || fleet.iter().all(|server| roster(server) == whole));
     fleet.server(0).kill();
     drop(block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap());

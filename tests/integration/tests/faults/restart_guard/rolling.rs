@@ -25,7 +25,7 @@ fn start() -> (RedisFleet, LocksBuilder) {
 
 /// Kills a server, and waits until the client has found its port closed.
 fn stop(fleet: &RedisFleet, locks: &Locks, node: usize) {
-    eventually("the node is connected", || locks.nodes()[node].standing() != MemoryStatus::Unknown);
+    eventually("the node is connected", || locks.nodes()[node].memory_status() != MemoryStatus::Unknown);
     fleet.server(node).kill();
     eventually("the connection is refused", || {
         let probed = block_on(Arc::clone(&locks.nodes()[node]).probe());

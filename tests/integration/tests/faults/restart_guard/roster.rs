@@ -107,5 +107,5 @@ fn copied_aof_makes_no_member() {
     assert!(is_marked(copy));
     let edited = block_on(client(&[0, 1, 3]).build()).unwrap();
     eventually("preflight names the command", || advises_nodes(&client(&[0, 1, 3]), &copy.address()));
-    assert!(matches!(edited.nodes()[2].standing(), MemoryStatus::Unmarked(Some(_))));
+    assert!(matches!(edited.nodes()[2].memory_status(), MemoryStatus::Unmarked(Some(_))));
 }

@@ -206,7 +206,7 @@ fn life(witness: &Witness, fleet: &RedisFleet) {
     for node in locks.nodes() {
         witness.hear(&block_on(Arc::clone(node).probe()).unwrap());
         witness.hear(&block_on(Arc::clone(node).inspect(name("a"))).unwrap());
-        witness.hear(&node.standing());
+        witness.hear(&node.memory_status());
     }
     block_on(guard.release()).unwrap();
     witness.hear(&held.state());

@@ -53,9 +53,9 @@ impl NodeWrapper for Store {
         self.inner.clock()
     }
 
-    fn standing(&self) -> MemoryStatus {
+    fn memory_status(&self) -> MemoryStatus {
         self.count_call();
-        self.inner.standing()
+        self.inner.memory_status()
     }
 
     fn incarnation(&self) -> Option<Incarnation> {

@@ -431,13 +431,13 @@ fn remembering() -> Vec<Defect> {
             });
         store "waits for the end of a quarantine when it is told to init" finds [to_init_admits_at_once]
             wrong().on(|at, it: MarkRequest| async move {
-                match (it.mark, at.node.standing()) {
+                match (it.mark, at.node.memory_status()) {
                     (Mark::Init { .. }, MemoryStatus::Marked(marker)) => Ok(MemoryStatus::Marked(marker)),
                     _ => it.ask(at.node).await,
                 }
             });
         store "admits whoever is to join, or to be admitted in time" finds [
-            to_join_changes_the_charter_alone a_quarantine_lasts_its_time
+            to_join_changes_the_node_set_alone a_quarantine_lasts_its_time
         ]
             wrong().on(|at, mut it: MarkRequest| {
                 if let (Mark::Join | Mark::Admit { .. }, Some(incarnation)) = (it.mark, at.node.incarnation())

@@ -70,7 +70,7 @@ fn several_servers_share_locks_as_due_shares_them() {
     let node = probe(config).unwrap();
     let identity = block_on(Arc::clone(&node).probe()).unwrap();
     assert!(identity.version.is_some() && identity.instance.is_none());
-    assert_eq!((node.standing(), node.incarnation()), (MemoryStatus::Unguarded, None));
+    assert_eq!((node.memory_status(), node.incarnation()), (MemoryStatus::Unguarded, None));
     let mut used = [0; 3];
     for n in 0..24 {
         let (lock, key) = (format!("lock-{n}"), format!("due:lock:lock-{n}"));

@@ -103,26 +103,26 @@ fn a_flush_that_spares_the_marker_is_seen() {
     let error = acquire(&node, "a", 2, 60_000).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::NotReady, Effect::None), "{error}");
     assert!(!look(&node, "a").held, "it was taken back");
-    eventually("it is judged anew", || matches!(node.standing(), MemoryStatus::Unmarked(Some(_))));
+    eventually("it is judged anew", || matches!(node.memory_status(), MemoryStatus::Unmarked(Some(_))));
     // A new client also detects the flush.
-    assert!(matches!(connected(config(port)).standing(), MemoryStatus::Unmarked(Some(_))));
+    assert!(matches!(connected(config(port)).memory_status(), MemoryStatus::Unmarked(Some(_))));
 
     // A new incarnation begins, also for clients that do not know the canary.
     let old_relay = Relay::with_replies(&server, OLD);
     let old = connected(config(old_relay.port()));
-    assert!(matches!(old.standing(), MemoryStatus::Marked(_)));
+    assert!(matches!(old.memory_status(), MemoryStatus::Marked(_)));
     assert!(
         matches!(mark(&node, quarantine(60_000)), MemoryStatus::Marked(marker) if marker.floor.is_none())
     );
     assert!(acquire(&old, "a", 2, 60_000).is_err());
-    let standing = mark(&node, Mark::Init { incarnation: Incarnation::new(6), floor: 1 });
-    assert!(matches!(standing, MemoryStatus::Marked(_)), "{standing:?}");
+    let memory_status = mark(&node, Mark::Init { incarnation: Incarnation::new(6), floor: 1 });
+    assert!(matches!(memory_status, MemoryStatus::Marked(_)), "{memory_status:?}");
     assert!(is_granted(&acquire(&node, "a", 2, 60_000)));
 
     // A probe sees it without a vote.
     flush_all_but_the_marker(&server);
     assert_eq!(block_on(Arc::clone(&node).probe()).unwrap().ceiling, None);
-    eventually("it is judged anew", || matches!(node.standing(), MemoryStatus::Unmarked(Some(_))));
+    eventually("it is judged anew", || matches!(node.memory_status(), MemoryStatus::Unmarked(Some(_))));
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_canary_that_was_evicted_or_never_there_is_no_flush() {
     assert!(is_granted(&acquire(&old, "a", 1, 60_000)));
     let new_relay = Relay::with_replies(&server, NEW);
     let node = connected(config(new_relay.port()));
-    assert_eq!(node.standing(), old.standing());
+    assert_eq!(node.memory_status(), old.memory_status());
     assert!(is_granted(&extend(&node, "a", 1, 60_000)));
 
     let canary = "#redlock:canary:0000000000000005";

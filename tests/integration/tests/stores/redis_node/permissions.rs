@@ -44,7 +44,7 @@ fn as_user(config: &RedisConfig, server: &RedisServer) -> Arc<RedisNode> {
 /// Runs every lock operation of a node, up to the first error.
 fn use_everything(node: &Arc<RedisNode>) -> Result<(), NodeError> {
     block_on(Arc::clone(node).probe())?;
-    if node.standing() != MemoryStatus::Unguarded {
+    if node.memory_status() != MemoryStatus::Unguarded {
         mark(node)?;
         block_on(Arc::clone(node).probe())?;
     }

@@ -88,5 +88,7 @@ impl World {
 }
 
 fn are_admitted(nodes: &[Arc<dyn Node>]) -> bool {
-    nodes.iter().all(|node| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some()))
+    nodes
+        .iter()
+        .all(|node| matches!(node.memory_status(), MemoryStatus::Marked(marker) if marker.floor.is_some()))
 }

@@ -78,7 +78,7 @@ impl World {
         let Some(floor) = marker.floor.filter(|_| self.may_lose(node)) else { return };
         self.flush(node);
         let mark = Mark::Init { incarnation: marker.incarnation, floor };
-        server().mark(MarkRequest::new(marker.charter, mark)).await.expect("a table in memory");
+        server().mark(MarkRequest::new(marker.node_set, mark)).await.expect("a table in memory");
         server().swap_roster(Vec::new(), roster).await.expect("a table in memory");
         self.ledger.count(if idle.is_zero() { "an incomplete replay" } else { "a stale clone" });
         self.replay_aof(node, signed_at, dropped_commands);

@@ -48,7 +48,7 @@ impl Scene {
     /// Whether `redlock wait` has made a member a fleet of its own.
     pub(crate) fn is_astray(&self, node: usize) -> bool {
         self.setting.has_procedure(Procedure::WaitCommand)
-            && self.marker(node).is_some_and(|marker| marker.charter.nodes == 1)
+            && self.marker(node).is_some_and(|marker| marker.node_set.nodes == 1)
     }
 
     /// Whether the members are admitted in several fleets, and that of this one has no quorum. That
@@ -65,7 +65,7 @@ impl Scene {
 
     /// The fleet in which a server is admitted.
     pub(crate) fn voting_fleet(&self, node: usize) -> Option<u64> {
-        self.marker(node).and_then(|marker| marker.floor.map(|_| marker.charter.fleet))
+        self.marker(node).and_then(|marker| marker.floor.map(|_| marker.node_set.fleet))
     }
 
     /// Whether a client reaches admitted nodes of two fleets, and the hidden nodes could give each

@@ -21,11 +21,11 @@ impl Scene {
     }
 
     pub(crate) fn fleet_of(&self, node: usize) -> Option<u64> {
-        Some(self.marker(node)?.charter.fleet)
+        Some(self.marker(node)?.node_set.fleet)
     }
 
     pub(crate) fn marker(&self, node: usize) -> Option<Marker> {
-        match self.nodes[node].standing() {
+        match self.nodes[node].memory_status() {
             MemoryStatus::Marked(marker) => Some(marker),
             _ => None,
         }
@@ -55,7 +55,7 @@ impl Scene {
 
     /// Whether a server's grants count for the clients of a list.
     pub(crate) fn serves(&self, node: usize, list: &List) -> bool {
-        let serves = |marker: Marker| marker.floor.is_some() && marker.charter.serves(list.number as u64);
+        let serves = |marker: Marker| marker.floor.is_some() && marker.node_set.serves(list.number as u64);
         self.marker(node).is_some_and(serves)
             && !self.has_returned(node)
             && !self.is_astray(node)
@@ -67,13 +67,13 @@ impl Scene {
     pub(crate) fn refuses(&self, node: usize, list: &List) -> bool {
         let number = list.number as u64;
         self.marker(node)
-            .is_some_and(|marker| marker.charter.epoch > number && !marker.charter.serves(number))
+            .is_some_and(|marker| marker.node_set.epoch > number && !marker.node_set.serves(number))
     }
 
     pub(crate) fn has_later_marker(&self, list: &List) -> bool {
         self.nodes()
             .filter_map(|node| self.marker(node))
-            .any(|marker| marker.charter.epoch > list.number as u64)
+            .any(|marker| marker.node_set.epoch > list.number as u64)
     }
 
     pub(crate) fn serving_nodes(&self, list: &List) -> usize {
@@ -92,7 +92,7 @@ impl Scene {
 
     fn has_settled_markers(&self, list: &List) -> bool {
         let mut markers = self.resolver.nodes_of(list).into_iter().filter_map(|node| self.marker(node));
-        markers.all(|Marker { charter: config, .. }| {
+        markers.all(|Marker { node_set: config, .. }| {
             config.epoch == list.number as u64 && config.stage == Stage::Settled
         })
     }

@@ -114,7 +114,7 @@ impl World {
     /// Starts a process with another `max_ttl` than the fleet's, and ends it.
     pub(super) async fn start_misconfigured(&self, client: usize) {
         // Such a process does most harm on a node that no other client has marked yet.
-        let is_unmarked = |node: &Arc<Watched>| matches!(node.standing(), MemoryStatus::Unmarked(_));
+        let is_unmarked = |node: &Arc<Watched>| matches!(node.memory_status(), MemoryStatus::Unmarked(_));
         let limit = self.sim.now() + Duration::from_secs(1);
         while !self.setting.nodes_keep && self.sim.now() < limit && !self.nodes.iter().any(is_unmarked) {
             self.rest(client, Duration::from_millis(5)).await;

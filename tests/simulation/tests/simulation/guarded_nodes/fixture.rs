@@ -38,7 +38,7 @@ impl World {
     }
 
     pub(crate) fn marker(&self, node: usize) -> Option<Marker> {
-        match self.nodes[node].standing() {
+        match self.nodes[node].memory_status() {
             MemoryStatus::Marked(marker) => Some(marker),
             _ => None,
         }
@@ -63,7 +63,7 @@ impl World {
     }
 
     pub(crate) fn is_admitted(&self, node: usize) -> bool {
-        matches!(self.nodes[node].standing(), MemoryStatus::Marked(marker) if marker.floor.is_some())
+        matches!(self.nodes[node].memory_status(), MemoryStatus::Marked(marker) if marker.floor.is_some())
     }
 }
 

@@ -24,7 +24,7 @@ fn simultaneous_calls_agree_on_one_fleet_at_any_distances() {
             async move { builder.init().await.unwrap().lock(index.to_string()).try_acquire().await.unwrap() }
         };
         assert!(world.sim.block_on(join_all((0..8).map(client))).iter().all(Option::is_some), "{case}");
-        let config = |node| world.marker(node).unwrap().charter;
+        let config = |node| world.marker(node).unwrap().node_set;
         assert!((0..count).all(|node| world.is_admitted(node) && config(node) == config(0)), "{case}");
     }
 }

@@ -64,7 +64,7 @@ fn a_minority_with_another_value_heals_by_a_full_quarantine() {
     let marks = [Mark::Quarantine { incarnation, lasts: DEFAULT }, Mark::Init { incarnation, floor: 0 }];
     for (mark, wrong) in marks.into_iter().flat_map(|mark| [(mark, DEFAULT), (mark, MAX_TTL)]) {
         let world = World::with_max_ttl(3, right);
-        let (sim, mut config) = (&world.sim, world.marker(0).unwrap().charter);
+        let (sim, mut config) = (&world.sim, world.marker(0).unwrap().node_set);
         config.max_ttl = wrong;
         world.nodes[0].crash_losing_memory();
         sim.block_on(Arc::clone(&world.nodes[0]).mark(MarkRequest::new(config, mark))).unwrap();
@@ -72,7 +72,7 @@ fn a_minority_with_another_value_heals_by_a_full_quarantine() {
         let locks =
             sim.block_on(world.builder(&world.links(&[1, 1, 50])).max_ttl_from_nodes().build()).unwrap();
         let guard = sim.block_on(locks.lock(NAME).try_acquire()).unwrap().unwrap();
-        assert_eq!(world.marker(0).unwrap().charter.max_ttl, right);
+        assert_eq!(world.marker(0).unwrap().node_set.max_ttl, right);
         sim.advance(right - Duration::from_secs(1));
         assert!(!world.is_admitted(0));
         sim.advance(Duration::from_secs(5));

@@ -42,7 +42,7 @@ impl World {
     }
 
     fn fleet_of(&self, node: usize) -> u64 {
-        self.marker(node).unwrap().charter.fleet
+        self.marker(node).unwrap().node_set.fleet
     }
 
     fn is_united(&self) -> bool {

@@ -96,8 +96,8 @@ impl NodeWrapper for Server {
         self.nodes[0].address()
     }
 
-    fn standing(&self) -> MemoryStatus {
-        if self.is_disconnected.is_on() { MemoryStatus::Unknown } else { self.inner().standing() }
+    fn memory_status(&self) -> MemoryStatus {
+        if self.is_disconnected.is_on() { MemoryStatus::Unknown } else { self.inner().memory_status() }
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {

@@ -106,12 +106,12 @@ impl RestartGuardState {
 /// The marker that a node had when it granted. Values in the grant take precedence over the cached
 /// marker, which may be older or newer.
 fn marker_of_grant(grant: &Grant, node: &dyn Node) -> Option<MarkerId> {
-    if let Some(marker) = grant.incarnation.zip(grant.charter) {
+    if let Some(marker) = grant.incarnation.zip(grant.node_set) {
         return Some(marker);
     }
 
-    let (incarnation, config) = marker_id(node.standing())?;
-    Some((grant.incarnation.unwrap_or(incarnation), grant.charter.unwrap_or(config)))
+    let (incarnation, config) = marker_id(node.memory_status())?;
+    Some((grant.incarnation.unwrap_or(incarnation), grant.node_set.unwrap_or(config)))
 }
 
 /// Whether the reply suggests that the monitor must write a marker or end a quarantine.

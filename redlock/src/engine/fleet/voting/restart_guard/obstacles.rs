@@ -45,7 +45,7 @@ impl RestartGuardState {
 
         // The nodes are read first, outside of the mutex.
         let known: Vec<_> =
-            nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
+            nodes.iter().map(|node| (node.address().into(), node.memory_status(), node.clock())).collect();
 
         let state = self.state();
         let nodes = known.into_iter().enumerate().map(|(index, (address, status, reading))| NodeSnapshot {
@@ -76,7 +76,7 @@ impl RestartGuardState {
         let mut obstacles = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
             let address: Arc<str> = node.address().into();
-            let status = node.standing();
+            let status = node.memory_status();
             let time = node.clock().map(|reading| reading.at(now));
 
             let kind = if let Some(error) = foreign.iter().find(|error| error.node == address) {

@@ -12,7 +12,7 @@ use crate::protocol::safety::verdict::Probe;
 
 /// The state of each node, as far as it is known without a request.
 pub(crate) fn known_states(nodes: &[Arc<dyn Node>]) -> Vec<ObservedNode> {
-    nodes.iter().map(|node| ObservedNode { status: node.standing(), counter_bound: None }).collect()
+    nodes.iter().map(|node| ObservedNode { status: node.memory_status(), counter_bound: None }).collect()
 }
 
 impl RestartGuardState {
@@ -45,7 +45,7 @@ impl RestartGuardState {
         before: MemoryStatus,
         sent: Instant,
     ) -> bool {
-        let after = node.standing();
+        let after = node.memory_status();
         let roster = RosterCopy::of(identity.roster.as_deref());
         let time = node.clock().map(|clock| clock.at(sent));
 

@@ -76,7 +76,7 @@ impl UsageRecord {
         let mut is_unmarked = false;
         let mut is_quarantined = false;
         for node in nodes {
-            match node.standing() {
+            match node.memory_status() {
                 MemoryStatus::Marked(marker) if marker.floor.is_none() => is_quarantined = true,
                 // The node is admitted, or it had a marker before.
                 MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)) => return self.note_use(),
@@ -87,7 +87,8 @@ impl UsageRecord {
 
         // A quarantine without a founding marker does not prove that the nodes are new. The client
         // that started it may hold locks that they have forgotten.
-        let has_founding_marker = nodes.iter().filter_map(|node| node.standing().marker()).any(is_founding);
+        let has_founding_marker =
+            nodes.iter().filter_map(|node| node.memory_status().marker()).any(is_founding);
         if has_founding_marker || (is_unmarked && !is_quarantined) {
             self.was_empty.store(true, Ordering::Relaxed);
         }
@@ -98,7 +99,7 @@ impl UsageRecord {
     pub(super) async fn search_new_nodes(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
         let mut searches = Vec::new();
         for node in nodes {
-            if !matches!(node.standing(), MemoryStatus::Unmarked(_) | MemoryStatus::Marked(_)) {
+            if !matches!(node.memory_status(), MemoryStatus::Unmarked(_) | MemoryStatus::Marked(_)) {
                 continue;
             }
 
@@ -129,5 +130,5 @@ impl UsageRecord {
 
 /// Whether the writer of this marker had found all nodes empty.
 fn is_founding(marker: Marker) -> bool {
-    marker.incarnation.get() == marker.charter.fleet
+    marker.incarnation.get() == marker.node_set.fleet
 }

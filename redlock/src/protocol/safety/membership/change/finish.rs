@@ -38,7 +38,7 @@ impl Quarantines {
         for node in view.new_nodes() {
             let Some(marker) = node.status.marker() else { continue };
             let is_admitted = marker.floor.is_some();
-            if is_admitted || marker.charter.epoch != view.plan.number() {
+            if is_admitted || marker.node_set.epoch != view.plan.number() {
                 continue;
             }
 

@@ -60,7 +60,7 @@ fn node_that_enters_our_set_is_probed_again() {
     client.verdicts.guard.wanted.epoch = 1;
     client.connect(0, admitted(0, 1, 0), OURS);
 
-    let entered = Marker { charter: NodeSetConfig { epoch: 1, ..config(1) }, ..admitted(0, 1, 0) };
+    let entered = Marker { node_set: NodeSetConfig { epoch: 1, ..config(1) }, ..admitted(0, 1, 0) };
     assert!(client.verdicts.needs_probe(0, MemoryStatus::Marked(entered)));
 }
 

@@ -104,7 +104,7 @@ fn marker_only_moves_forward() {
 
         let expected = (NodeSetConfig { nodes: 2, stage, ..NEXT }, Mark::Raise { floor: 5 });
         assert_eq!(
-            request.map(|request| (request.charter, request.mark)),
+            request.map(|request| (request.node_set, request.mark)),
             advances.then_some(expected),
             "{stored:?} to {stage:?}"
         );
