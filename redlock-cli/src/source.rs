@@ -18,7 +18,6 @@ use crate::hints;
 use crate::log;
 use crate::parse::{self, Lenient};
 use crate::supervise::Margins;
-use crate::telemetry::warnings;
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -97,10 +96,12 @@ pub(crate) struct Source {
 impl Source {
     /// The nodes of `--nodes` or `--config`, or else of the environment.
     pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
-        self.configured()?.ok_or_else(|| {
+        let builder = self.configured()?.ok_or_else(|| {
             let nothing = "no nodes: give --nodes or --config, or set REDLOCK_CONFIG or REDLOCK_NODES";
             CliError::Misconfigured(nothing.to_owned())
-        })
+        })?;
+        show_warnings(&builder);
+        Ok(builder)
     }
 
     /// The builder with all options and variables applied. `None` if nothing names any nodes.
@@ -149,7 +150,7 @@ impl Source {
             config = config.with_max_ttl(max).map_err(BuildError::from)?;
         }
 
-        let builder = warnings::show_findings_of(|| config.into_builder())?;
+        let builder = config.into_builder()?;
         Ok(Some(if self.reads_max_ttl() { builder.max_ttl_from_nodes() } else { builder }))
     }
 
@@ -197,6 +198,18 @@ impl Source {
     }
 }
 
+/// Shows the warnings about suspicious settings, which may explain why the client then fails to
+/// start. With `--log`, the library has logged them already.
+pub(crate) fn show_warnings(builder: &LocksBuilder) {
+    if log::is_on() {
+        return;
+    }
+
+    for warning in builder.warnings() {
+        log::warn(format_args!("warning: {}; {}", warning.text(), warning.advice().unwrap_or_default()));
+    }
+}
+
 /// [`Source`] or `--local`, for subcommands that take or inspect locks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LockSource {
@@ -217,6 +230,13 @@ pub(crate) struct LockSource {
 impl LockSource {
     /// The configured locks, with the TTL of `--ttl` if it is given.
     pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
+        let builder = self.quiet_builder()?;
+        show_warnings(&builder);
+        Ok(builder)
+    }
+
+    /// As [`builder`](Self::builder), for a caller that reports the builder's warnings itself.
+    pub(crate) fn quiet_builder(&self) -> Result<LocksBuilder, CliError> {
         let builder = if self.local {
             variables::record_unused(self.source.unused_variables(true));
             variables::warn();

@@ -51,12 +51,10 @@ pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, LockDurations, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
-#[cfg(feature = "redis")]
-pub(crate) use finding::ON_KEYS;
 #[cfg(feature = "etcd")]
 pub(crate) use finding::unreachable_advice;
-pub(crate) use finding::{CLOCK_ADVICE, Code, CodedKind};
-pub use finding::{Finding, FindingKind, Persistence, Severity};
+pub(crate) use finding::{Code, Detail};
+pub use finding::{Finding, Severity};
 pub(crate) use forecast::{Expiring, Forecast, Hazard, Level};
 pub(crate) use notice::ReplyNotice;
 pub use page::NamePage;
@@ -351,7 +349,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Reads the configuration of the store for [`preflight`](crate::preflight), without modifying
-    /// it. A setting that cannot be read is reported as [`FindingKind::Unreadable`], not as an
+    /// it. A setting that cannot be read is reported as [`Severity::Unknown`], not as an
     /// error. By default nothing is known. The first call may report readings that were taken with
     /// the latest [probe](Node::probe).
     ///

@@ -1,7 +1,7 @@
 //! `redlock doctor`: examines the nodes, and says what is wrong with them and what to do about it.
 
 mod attempt;
-mod codes;
+pub(super) mod codes;
 mod files;
 mod markers;
 mod restart;
@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use redlock::node::{NodeError, NodeErrorKind};
-use redlock::preflight::{Finding, FindingKind, Report, Severity};
+use redlock::preflight::{Finding, Report, Severity};
 use redlock::{LocksBuilder, Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
 
@@ -24,9 +24,8 @@ use crate::listing;
 use crate::output;
 use crate::parse::Lenient;
 use crate::readiness;
-use crate::source::LockSource;
 use crate::source::variables::{self, Ignored};
-use crate::telemetry::warnings::{self, Logged};
+use crate::source::{self, LockSource};
 use crate::terminal::{self, Colours};
 use attempt::Attempt;
 use codes::IgnorableCode;
@@ -143,7 +142,7 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
 
 fn is_unusable(node: Option<&str>, report: &Report) -> bool {
     let mut of_node = report.findings().iter().filter(|found| found.node.as_deref() == node);
-    of_node.any(|found| matches!(found.kind, FindingKind::Unusable { .. }))
+    of_node.any(|found| found.code() == codes::UNUSABLE)
 }
 
 fn print_text(report: &Report, ignored: &[String], verdict: &Verdict, attempt: Option<&Attempt>) {
@@ -166,15 +165,25 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         // The report has these warnings as findings.
         variables::skip_warning();
-        let (builder, mut logged) = warnings::keep_findings_of(|| self.source.builder());
-        let builder = builder?;
-        let (mut report, mut readiness) = examine(&builder, self.json).await?;
+        let builder = self.source.quiet_builder()?;
+        let result = self.report(&builder).await;
+
+        // Neither an early error nor a script that reads only the JSON may hide the warnings.
+        if self.json || result.is_err() {
+            source::show_warnings(&builder);
+        }
+        result
+    }
+
+    /// Examines the nodes, prints the report, and returns the exit code.
+    async fn report(&self, builder: &LocksBuilder) -> Result<ExitCode, CliError> {
+        let (mut report, mut readiness) = examine(builder, self.json).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
 
         // The trial's client may have created a directory, freed space, or ended a quarantine.
         let may_be_outdated = !readiness.is_ready() || space::is_reported(&report);
         if may_be_outdated && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
-            (report, readiness) = examine(&builder, self.json).await?;
+            (report, readiness) = examine(builder, self.json).await?;
         }
 
         for finding in attempt.iter().flat_map(Attempt::findings) {
@@ -183,7 +192,7 @@ impl Args {
         for Ignored { what, advice, severity } in variables::ignored() {
             report.add(codes::finding(codes::UNUSED_SETTING, severity, None, what, Some(advice)));
         }
-        for note in notes(&logged.findings, &report) {
+        for note in notes(builder, &report) {
             report.add(note);
         }
 
@@ -197,7 +206,6 @@ impl Args {
             output::line(format_args!("{json:#}"));
         } else {
             print_text(&report, &self.ignore, &verdict, attempt.as_ref());
-            logged.mark_shown();
         }
 
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
@@ -212,16 +220,16 @@ impl Args {
     }
 }
 
-/// The library's logged warnings about the configuration, unless the report has their causes. They
-/// are notes, because the settings may be intended, and must not fail a scheduled check.
-fn notes(logged: &[Logged], report: &Report) -> Vec<Finding> {
+/// The builder's warnings about the configuration, unless the report has their causes. They are
+/// notes, because the settings may be intended, and must not fail a scheduled check.
+fn notes(builder: &LocksBuilder, report: &Report) -> Vec<Finding> {
     let mut notes = Vec::new();
-    for Logged { code, what, advice } in logged {
-        let code = Finding::CODES.iter().copied().find(|known| known == code).unwrap_or(codes::OTHER);
-        if code == codes::LOOK_ALIKE_CHARACTER && report.findings().iter().any(|found| found.code() == code) {
+    for warning in builder.warnings() {
+        let code = warning.code();
+        if code == codes::LOOK_ALIKE_CHARACTER && has(report, code) {
             continue;
         }
-        notes.push(codes::finding(code, Severity::Note, None, what.clone(), Some(advice)));
+        notes.push(codes::finding(code, Severity::Note, None, warning.text().to_owned(), warning.advice()));
     }
     notes
 }
@@ -244,14 +252,15 @@ fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
 
 /// Whether a finding is the cause of this node's error.
 fn explains(found: &Finding, node: &Arc<str>, error: &NodeError) -> bool {
-    match &found.kind {
-        FindingKind::Unusable { error: known } | FindingKind::Unreachable { error: known } => known == error,
-        FindingKind::SameServer { second, .. } => second == node,
-        FindingKind::ClockOff { .. } => {
-            error.kind == NodeErrorKind::Clock && found.node.as_ref() == Some(node)
-        }
-        _ => false,
+    if found.code() == codes::CLOCK_OFFSET {
+        return error.kind == NodeErrorKind::Clock && found.node.as_ref() == Some(node);
     }
+
+    found.error().as_ref() == Some(error)
+}
+
+fn has(report: &Report, code: &str) -> bool {
+    report.findings().iter().any(|found| found.code() == code)
 }
 
 fn is_ignored(finding: &Finding, ignored: &[String]) -> bool {
@@ -259,17 +268,18 @@ fn is_ignored(finding: &Finding, ignored: &[String]) -> bool {
 }
 
 fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity, ignored: &[String]) -> Diagnosis {
-    let findings = report.findings();
-    if findings.iter().any(|found| matches!(found.kind, FindingKind::NoQuorum { .. })) {
-        let has_unreachable =
-            findings.iter().any(|found| matches!(found.kind, FindingKind::Unreachable { .. }));
-        return if has_unreachable { Diagnosis::Unreachable } else { Diagnosis::Misconfigured };
+    if has(report, codes::NO_QUORUM) {
+        return if has(report, codes::UNREACHABLE) {
+            Diagnosis::Unreachable
+        } else {
+            Diagnosis::Misconfigured
+        };
     }
 
     // New nodes are not ready either, but nothing is wrong with them.
     let has_outage = !readiness.is_ready() && !readiness.is_new();
     let is_failure = |found: &Finding| found.severity() >= threshold && !is_ignored(found, ignored);
-    if has_outage || findings.iter().any(is_failure) {
+    if has_outage || report.findings().iter().any(is_failure) {
         return Diagnosis::Bad;
     }
 
@@ -288,7 +298,7 @@ fn to_json(
         json!({
             "node": finding.node.as_deref(),
             "severity": finding.severity().to_string(),
-            "found": finding.kind.to_string(),
+            "found": finding.text(),
             "advice": finding.advice(),
             "code": finding.code(),
             "ignored": is_ignored(finding, ignored),

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use redlock::LocksBuilder;
 use redlock::Quorum;
 use redlock::node::{Durability, MemoryStatus, Node, NodeError, Stage};
-use redlock::preflight::FindingKind;
 
+use crate::commands::doctor::codes;
 use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
 use crate::listing;
@@ -176,8 +176,7 @@ async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result
     }
 
     let can_start = report.readiness().start_error.is_none();
-    let has_unusable =
-        report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unusable { .. }));
+    let has_unusable = report.findings().iter().any(|found| found.code() == codes::UNUSABLE);
     Ok(can_start && !has_unusable)
 }
 

@@ -1,11 +1,9 @@
 //! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no
-//! member, a stray address, and an unprotected failover. The end of the last one is shown too,
-//! and so are suspicious values in the configuration.
+//! member, a stray address, and an unprotected failover. The end of the last one is shown too.
 //!
 //! Locks work in these cases, so the user would not notice them. Other events stay silent, because
 //! cron mails all output.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -71,80 +69,6 @@ pub(crate) fn show() {
     }
 }
 
-/// Runs `step`, and immediately shows the findings that the library logs on this thread meanwhile.
-/// They may explain why the client then fails to start.
-pub(crate) fn show_findings_of<T>(step: impl FnOnce() -> T) -> T {
-    if log::is_on() {
-        return step();
-    }
-
-    tracing::subscriber::with_default(tracing_subscriber::registry().with(FindingLayer), step)
-}
-
-/// A finding that the library has logged about the configuration.
-pub(crate) struct Logged {
-    pub(crate) code: String,
-    pub(crate) what: String,
-    pub(crate) advice: String,
-}
-
-impl Logged {
-    fn show(&self) {
-        log::warn(format_args!("warning: {}; {}", self.what, self.advice));
-    }
-}
-
-/// Findings that are held back for a report. Dropping it shows them on stderr, so that neither an
-/// early error nor a script that reads only the JSON hides them.
-pub(crate) struct Kept {
-    pub(crate) findings: Vec<Logged>,
-}
-
-impl Kept {
-    /// Notes that the user has seen the findings in a report.
-    pub(crate) fn mark_shown(&mut self) {
-        self.findings.clear();
-    }
-}
-
-impl Drop for Kept {
-    fn drop(&mut self) {
-        self.findings.iter().for_each(Logged::show);
-    }
-}
-
-thread_local! {
-    /// The findings that [`keep_findings_of`] has collected. `None` outside of that call.
-    static KEPT: RefCell<Option<Vec<Logged>>> = const { RefCell::new(None) };
-}
-
-/// Runs `step`, and returns the findings that [`show_findings_of`] would have shown meanwhile.
-pub(crate) fn keep_findings_of<T>(step: impl FnOnce() -> T) -> (T, Kept) {
-    KEPT.set(Some(Vec::new()));
-    let result = step();
-    (result, Kept { findings: KEPT.take().unwrap_or_default() })
-}
-
-struct FindingLayer;
-
-impl<S: Subscriber> Layer<S> for FindingLayer {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut fields = Fields::default();
-        event.record(&mut fields);
-
-        let Fields { code, finding: what, advice, .. } = fields;
-        if what.is_empty() {
-            return;
-        }
-
-        let finding = Logged { code, what, advice };
-        KEPT.with_borrow_mut(|kept| match kept {
-            Some(kept) => kept.push(finding),
-            None => finding.show(),
-        });
-    }
-}
-
 fn state() -> MutexGuard<'static, State> {
     STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -177,8 +101,6 @@ struct Fields {
     name: &'static str,
     message: String,
     node: String,
-    code: String,
-    finding: String,
     reason: String,
     advice: String,
 }
@@ -202,8 +124,6 @@ impl Visit for Fields {
         let text = match field.name() {
             "message" => &mut self.message,
             "node" => &mut self.node,
-            "code" => &mut self.code,
-            "finding" => &mut self.finding,
             "reason" => &mut self.reason,
             "advice" => &mut self.advice,
             _ => return,

@@ -24,7 +24,7 @@ use crate::api::locks::Locks;
 use crate::backend::common::typos;
 use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, Settings};
 use crate::env::Env;
-use crate::node::Node;
+use crate::node::{Finding, Node};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::MaxTtlSource;
 
@@ -112,7 +112,9 @@ pub struct LocksBuilder {
     settings: Settings,
     env: Option<Arc<dyn Env>>,
     protections: Protections,
-    /// The warnings about suspicious settings that were logged before the builder connects.
+    /// The warnings about the configuration file that the builder comes from.
+    config_warnings: Vec<Finding>,
+    /// The texts of the warnings that were logged before the builder connects.
     logged_warnings: BTreeSet<String>,
 }
 
@@ -137,6 +139,7 @@ impl LocksBuilder {
     pub(crate) fn with_settings(settings: Settings) -> Self {
         Self {
             nodes: Vec::new(),
+            config_warnings: Vec::new(),
             logged_warnings: BTreeSet::new(),
             prefix: None,
             access: access::CommonAccess::default(),
@@ -240,8 +243,10 @@ impl LocksBuilder {
     /// The prefix of the keys on nodes given by [`nodes`](LocksBuilder::nodes): `redlock` by
     /// default. A key is `prefix:name`, or just `name` if the prefix is empty.
     ///
-    /// All other nodes, including those from a configuration file, **keep their own prefix**.
-    /// [`build`](LocksBuilder::build) logs a warning if it differs from this one.
+    /// A node with its own configuration, such as one from a file, has its prefix there. If that
+    /// differs from this one, [`build`](LocksBuilder::build) fails with
+    /// [`BuildError::PrefixConflict`], because either choice could move its locks. A node from
+    /// [`node`](LocksBuilder::node) keeps the prefix that it was started with.
     ///
     /// All clients of a lock must use the same prefix. Prefix `a` with name `b:c` is the same lock
     /// as prefix `a:b` with name `c`.

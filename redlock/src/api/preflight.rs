@@ -46,4 +46,4 @@
 //! differs from the median by more than the whole allowance.
 
 pub use crate::engine::fleet::voting::preflight::{Report, RestartCost, RestartEffect};
-pub use crate::node::{Finding, FindingKind, Persistence, Severity};
+pub use crate::node::{Finding, Severity};

@@ -538,7 +538,7 @@ impl Node for FileNode {
 
             let lifetime = self.opening.root().lifetime().map_err(failed)?;
             let quarantine = self.opening.quarantine.as_ref().and_then(Quarantine::left);
-            Ok(Examination { quarantine, ..Examination::of([lifetime]) })
+            Ok(Examination { quarantine, ..Examination::new(vec![lifetime]) })
         })
     }
 

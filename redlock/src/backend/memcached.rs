@@ -378,7 +378,7 @@ impl Node for MemcachedNode {
             for shard in &self.shards {
                 match examine(shard).await {
                     Ok(examination) => {
-                        of_servers.push((shard.server.to_string(), examination.coded_findings()));
+                        of_servers.push((shard.server.to_string(), examination.findings.clone()));
                         examinations.push(examination);
                     }
                     Err(error) => absent.push(error),
@@ -386,8 +386,7 @@ impl Node for MemcachedNode {
             }
 
             let mut merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
-            merged.findings.clear();
-            merged.add(findings::merge(&of_servers));
+            merged.findings = findings::merge(&of_servers);
             merged.address_check = Some(diagnosis::on_io_thread(&self.env, &self, |node, _| {
                 Box::pin(async move { addresses::check_all(&node.shards).await })
             }));

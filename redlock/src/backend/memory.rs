@@ -20,10 +20,10 @@ use crate::backend::common::watchers::Watchers;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,
-    Identity, Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError,
-    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, RefusalReason,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Code, Durability, Examination, ExtendRequest, Identity,
+    Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind,
+    NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, RefusalReason, ReleaseRequest,
+    Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -475,7 +475,7 @@ impl Node for MemoryNode {
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        Box::pin(async { Ok(Examination::new(vec![FindingKind::InProcess])) })
+        Box::pin(async { Ok(Examination::new(vec![Code::InProcess.good("in this process")])) })
     }
 
     fn clock(&self) -> Option<ClockReading> {

@@ -55,7 +55,9 @@ impl Config {
             self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
         }
         #[cfg(feature = "redis")]
-        super::unused::warn(&self.unused_keys, &self.nodes);
+        let warnings = Vec::from_iter(super::unused::warning(&self.unused_keys, &self.nodes));
+        #[cfg(not(feature = "redis"))]
+        let warnings = Vec::new();
 
         let mut builder = LocksBuilder::with_settings(self.settings);
         if let Some(size) = self.quorum {
@@ -64,7 +66,7 @@ impl Config {
         if self.start_without_quorum {
             builder = builder.start_without_quorum();
         }
-        Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node).with_warnings_logged())
+        Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node).with_warnings_logged(warnings))
     }
 }
 

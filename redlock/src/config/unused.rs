@@ -6,8 +6,7 @@
 use super::document::Table;
 use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Password;
-use crate::node::Code;
-use crate::telemetry::events;
+use crate::node::{Code, Finding};
 
 const KEYS: [&str; 6] = ["username", "password", "passwordFile", "caFile", "certFile", "keyFile"];
 
@@ -32,16 +31,16 @@ fn reads_password_file(node: &NodeConfig) -> bool {
     node.access_mut().is_some_and(|access| matches!(access.login.password, Some(Password::File(_))))
 }
 
-/// Warns of these keys, if there are any. The warning names none of their values.
-pub(super) fn warn(keys: &[&str], nodes: &[NodeConfig]) {
+/// The warning about these keys, if there are any. It names none of their values.
+pub(super) fn warning(keys: &[&str], nodes: &[NodeConfig]) -> Option<Finding> {
     let verb = match keys {
-        [] => return,
+        [] => return None,
         [_] => "has",
         _ => "have",
     };
     let what =
         format!("{} in [lock.redlock] {verb} no effect, because none of the nodes is Redis", keys.join(", "));
-    events::preflight_warning("", Code::UnusedSetting.name(), &what, &advice(nodes));
+    Some(Code::UnusedSetting.warning(what).with_advice(advice(nodes)))
 }
 
 fn advice(nodes: &[NodeConfig]) -> String {

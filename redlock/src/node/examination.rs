@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{ClockReading, CodedKind, Expiring, FindingKind, Forecast, NodeError, Severity};
+use super::{ClockReading, Expiring, Finding, Forecast, NodeError};
 use crate::id::{Incarnation, Ttl};
 
 /// A node's report of its configuration. Contains findings about this node alone, and values that
@@ -17,9 +17,7 @@ use crate::id::{Incarnation, Ttl};
 #[non_exhaustive]
 pub struct Examination {
     /// The findings. Empty if nothing is known.
-    pub findings: Vec<FindingKind>,
-    /// A copy of each [`FindingKind::Other`] that the library has added, with its code.
-    pub(crate) coded: Vec<CodedKind>,
+    pub findings: Vec<Finding>,
     /// The machine on which it runs, as named in the configuration. `None` for a node in this
     /// process or on several machines.
     pub host: Option<String>,
@@ -46,7 +44,7 @@ pub struct Examination {
     /// Tests whether all addresses and connections lead to one store.
     pub(crate) address_check: Option<Diagnosis>,
     /// Replaces general advice that would be wrong for this node's topology.
-    pub(crate) advise: Option<fn(&FindingKind) -> Option<&'static str>>,
+    pub(crate) advise: Option<fn(&Finding) -> Option<&'static str>>,
 }
 
 /// The durations of a client that a [`Diagnosis`] compares with the servers' settings.
@@ -62,7 +60,7 @@ pub(crate) struct LockDurations {
 /// Further checks that wait for other servers. They run only on demand, so they delay no client's
 /// start.
 #[derive(Clone)]
-pub(crate) struct Diagnosis<T = CodedKind>(Arc<AssertUnwindSafe<Box<Diagnose<T>>>>);
+pub(crate) struct Diagnosis<T = Finding>(Arc<AssertUnwindSafe<Box<Diagnose<T>>>>);
 
 type Diagnose<T> = dyn Fn(LockDurations) -> BoxFuture<'static, Vec<T>> + Send + Sync;
 
@@ -122,38 +120,8 @@ pub(crate) enum SettingsAccess {
 
 impl Examination {
     /// An examination with these findings and no readings.
-    pub fn new(findings: Vec<FindingKind>) -> Self {
+    pub fn new(findings: Vec<Finding>) -> Self {
         Self { findings, ..Self::default() }
-    }
-
-    /// An examination with these findings of the library, and no readings.
-    #[allow(dead_code, reason = "not every store has findings without a variant")]
-    pub(crate) fn of(findings: impl IntoIterator<Item = CodedKind>) -> Self {
-        let mut examination = Self::default();
-        examination.add(findings);
-        examination
-    }
-
-    /// Appends findings, and remembers their codes.
-    pub(crate) fn add(&mut self, findings: impl IntoIterator<Item = CodedKind>) {
-        for finding in findings {
-            if matches!(finding.kind, FindingKind::Other { .. }) {
-                self.coded.push(finding.clone());
-            }
-            self.findings.push(finding.kind);
-        }
-    }
-
-    /// The findings with their codes.
-    ///
-    /// A user's node that wraps one of ours may add, remove or reorder findings, so their positions
-    /// mean nothing. A finding keeps its code as long as it equals the copy that we kept.
-    pub(crate) fn coded_findings(&self) -> Vec<CodedKind> {
-        let with_code = |kind: &FindingKind| {
-            let original = self.coded.iter().find(|copy| is_same_other(&copy.kind, kind));
-            original.cloned().unwrap_or_else(|| kind.clone().into())
-        };
-        self.findings.iter().map(with_code).collect()
     }
 
     /// Records the failed members of a node of several servers. Fails if none was examined, or if
@@ -172,35 +140,7 @@ impl Examination {
     }
 }
 
-/// Whether both findings are [`FindingKind::Other`], with equal fields.
-fn is_same_other(one: &FindingKind, other: &FindingKind) -> bool {
-    fn fields(kind: &FindingKind) -> Option<(Severity, &str, Option<&str>)> {
-        let FindingKind::Other { severity, what, advice } = kind else { return None };
-        Some((*severity, what, advice.as_deref()))
-    }
-
-    fields(one).is_some() && fields(one) == fields(other)
-}
-
 /// Whether a host name or address certainly means this machine. Names are not resolved.
 pub(crate) fn is_this_machine(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::node::Code;
-
-    #[test]
-    fn codes_survive_the_edits_of_a_wrapping_node() {
-        let mut examination =
-            Examination::of([Code::Proxy.note("is a proxy"), Code::FlushAllowed.note("accepts flush_all")]);
-
-        examination.findings[0] = Code::Proxy.warning("is on fire").kind;
-        examination.findings.insert(0, FindingKind::Durable);
-
-        let codes: Vec<_> = examination.coded_findings().iter().map(|finding| finding.code).collect();
-        assert_eq!(codes, [Code::Durable, Code::Other, Code::FlushAllowed]);
-    }
 }

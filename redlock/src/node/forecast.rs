@@ -5,7 +5,7 @@
 )]
 
 use super::examination::Diagnosis;
-use super::{CodedKind, FindingKind};
+use super::{Code, Finding};
 
 /// Something that will stop locks if nobody acts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,23 +57,27 @@ pub(crate) struct Forecast {
     pub(crate) hazard: Hazard,
     pub(crate) level: Level,
     /// The warning, if the level is above the threshold.
-    pub(crate) finding: Option<CodedKind>,
-    /// Replaces the general advice on the finding.
-    pub(crate) fitted_advice: Option<&'static str>,
+    pub(crate) finding: Option<Finding>,
 }
 
 impl Forecast {
     /// Discards `finding` if the level is below the threshold.
-    pub(crate) fn new(hazard: Hazard, level: Level, finding: impl Into<CodedKind>) -> Self {
-        Self { hazard, level, finding: level.is_above().then(|| finding.into()), fitted_advice: None }
+    pub(crate) fn new(hazard: Hazard, level: Level, finding: Finding) -> Self {
+        Self { hazard, level, finding: level.is_above().then_some(finding) }
     }
 
     pub(crate) fn harmless(hazard: Hazard) -> Self {
-        Self { hazard, level: Level::WellBelow, finding: None, fitted_advice: None }
+        Self { hazard, level: Level::WellBelow, finding: None }
     }
 
     pub(crate) fn of_connections(connected: u64, limit: u64) -> Self {
-        let finding = FindingKind::ClientsNearlyFull { connected, limit };
+        let finding = Code::ConnectionsNearlyFull
+            .warning(format!(
+                "has {connected} of {limit} connections (maxclients); at the limit, it refuses new clients"
+            ))
+            .with_advice(
+                "raise maxclients (memcached: -c), or find the clients that open so many connections",
+            );
         Self::new(Hazard::Connections, Level::of_usage(connected, limit), finding)
     }
 
@@ -81,12 +85,12 @@ impl Forecast {
     pub(crate) fn name_server(&mut self, address: &str) {
         let Some(finding) = &mut self.finding else { return };
 
-        *finding = finding.reworded(finding.severity(), format!("{address}: {finding}"));
+        *finding = finding.reworded(finding.severity(), &format!("{address}: {}", finding.text()));
     }
 
-    pub(crate) fn advice(&self) -> Option<String> {
-        let finding = self.finding.as_ref()?;
-        self.fitted_advice.map(str::to_owned).or_else(|| finding.advice())
+    /// Replaces the general advice on the warning.
+    pub(crate) fn with_advice(self, advice: &str) -> Self {
+        Self { finding: self.finding.map(|finding| finding.with_advice(advice)), ..self }
     }
 }
 
@@ -95,7 +99,7 @@ impl Forecast {
 pub(crate) struct Expiring {
     /// The warnings from the latest handshakes. Only operators get them, so they stop no strict
     /// client.
-    pub(crate) findings: Vec<CodedKind>,
+    pub(crate) findings: Vec<Finding>,
     /// The check for a running client, whose connections can be older than the certificates.
     pub(crate) recheck: Option<Diagnosis<Forecast>>,
 }

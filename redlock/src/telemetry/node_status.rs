@@ -2,7 +2,7 @@
 
 use super::facade::Gauge;
 use super::{events, names};
-use crate::node::{FindingKind, NodeError, NodeErrorKind};
+use crate::node::{Finding, NodeError, NodeErrorKind};
 
 /// The reason why a node cannot vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl NodeStatus {
     }
 
     /// Records the finding that makes the node unsafe, if there is one.
-    pub(crate) fn set_unsafe(&mut self, finding: Option<&FindingKind>) {
+    pub(crate) fn set_unsafe(&mut self, finding: Option<&Finding>) {
         if self.is_unsafe == finding.is_some() {
             return;
         }
@@ -70,7 +70,7 @@ impl NodeStatus {
 
         if let Some(finding) = finding {
             self.unsafe_gauge.increment(1);
-            events::node_unsafe(&self.node, &finding.to_string(), &finding.advice().unwrap_or_default());
+            events::node_unsafe(&self.node, finding.text(), finding.advice().unwrap_or_default());
         } else {
             self.unsafe_gauge.decrement(1);
             events::node_safe_again(&self.node);

@@ -107,9 +107,9 @@ impl Warning {
             events::node_needs_attention(
                 node,
                 reason,
-                finding.code.name(),
-                &finding.to_string(),
-                &forecast.advice().unwrap_or_default(),
+                finding.code(),
+                finding.text(),
+                finding.advice().unwrap_or_default(),
             );
         } else {
             self.gauge.decrement(1);

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use redlock::preflight::{Finding, FindingKind, Report};
+use redlock::preflight::{Finding, Report};
 use redlock::{Instant, Locks, LocksBuilder};
 use serde_json::{Value, json};
 
+use super::codes;
 use super::trial::{self, Feature, Outcome};
 use crate::exit::CliError;
 use crate::source::SHUTDOWN_TIMEOUT;
@@ -128,12 +129,6 @@ async fn try_features(locks: &Locks, name: &str, report: &Report) -> Vec<Outcome
 
 fn is_out_of_service(address: &str, report: &Report) -> bool {
     let mut findings = report.findings().iter().filter(|found| found.node.as_deref() == Some(address));
-    findings.any(|found| {
-        matches!(
-            found.kind,
-            FindingKind::Unreachable { .. }
-                | FindingKind::Unusable { .. }
-                | FindingKind::RefusesWrites { .. }
-        )
-    })
+    let outages = [codes::UNREACHABLE, codes::UNUSABLE, codes::REFUSES_WRITES];
+    findings.any(|found| outages.contains(&found.code()) && found.error().is_some())
 }

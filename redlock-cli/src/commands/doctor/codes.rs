@@ -7,19 +7,21 @@ use std::sync::Arc;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, StyledStr, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
-use redlock::preflight::{Finding, FindingKind, Severity};
+use redlock::preflight::{Finding, Severity};
 
 use crate::parse;
 
 macro_rules! codes {
-    ($($constant:ident = $name:literal,)*) => {
-        $(pub(super) const $constant: &str = $name;)*
+    ($(#[$attribute:meta])* $list:ident: $($constant:ident = $name:literal,)*) => {
+        $(pub(crate) const $constant: &str = $name;)*
 
-        const OWN: &[&str] = &[$($constant,)*];
+        $(#[$attribute])*
+        const $list: &[&str] = &[$($constant,)*];
     };
 }
 
 codes! {
+    OWN:
     ADMITTED = "admitted",
     DIRECTORY_FULL = "directory-full",
     FILE_PERMISSIONS = "file-permissions",
@@ -32,15 +34,21 @@ codes! {
     WAKEUPS_FAIL = "wakeups-fail",
 }
 
-// The command finds these causes too, so it uses the library's codes for them.
-pub(super) const CLOCK_OFFSET: &str = "clock-offset";
-pub(super) const LOOK_ALIKE_CHARACTER: &str = "look-alike-character";
-pub(super) const OTHER: &str = "other";
-pub(super) const UNUSABLE: &str = "unusable";
-pub(super) const UNUSED_SETTING: &str = "unused-setting";
-
-/// This finding says that locks do not work, so `--ignore` refuses it.
-const NO_QUORUM: &str = "no-quorum";
+// The library's codes that the command looks for, or uses for the same causes.
+codes! {
+    #[cfg(test)]
+    BORROWED:
+    CLOCK_OFFSET = "clock-offset",
+    LOOK_ALIKE_CHARACTER = "look-alike-character",
+    NODE_SET_CONFLICT = "node-set-conflict",
+    NO_QUORUM = "no-quorum",
+    PENDING_CHANGE = "pending-change",
+    REFUSES_WRITES = "refuses-writes",
+    SAME_SERVER = "same-server",
+    UNREACHABLE = "unreachable",
+    UNUSABLE = "unusable",
+    UNUSED_SETTING = "unused-setting",
+}
 
 /// A finding of the command, about one node or about all of them together.
 pub(super) fn finding(
@@ -50,14 +58,20 @@ pub(super) fn finding(
     what: String,
     advice: Option<&str>,
 ) -> Finding {
-    let kind = FindingKind::Other { severity, what, advice: advice.map(str::to_owned) };
-    Finding::new(node.map(Arc::from), kind).with_code(code)
+    let mut finding = Finding::new(code, severity, what);
+    finding.node = node.map(Arc::from);
+
+    match advice {
+        Some(advice) => finding.with_advice(advice),
+        None => finding,
+    }
 }
 
 fn all() -> impl Iterator<Item = &'static str> {
     Finding::CODES.iter().chain(OWN).copied()
 }
 
+/// `--ignore` refuses the finding which says that locks do not work.
 fn ignorable() -> impl Iterator<Item = &'static str> {
     all().filter(|&code| code != NO_QUORUM)
 }
@@ -66,7 +80,7 @@ fn ignorable() -> impl Iterator<Item = &'static str> {
 /// `single-node` leads to `single-server`.
 fn nearest(typed: &str) -> &'static str {
     let similarity = |code| strsim::jaro_winkler(typed, code);
-    ignorable().max_by(|one, other| similarity(one).total_cmp(&similarity(other))).unwrap_or(OTHER)
+    ignorable().max_by(|one, other| similarity(one).total_cmp(&similarity(other))).unwrap_or_default()
 }
 
 /// Parses the value of `--ignore`.
@@ -161,8 +175,8 @@ mod tests {
 
     #[test]
     fn borrowed_codes_are_the_librarys() {
-        for code in [CLOCK_OFFSET, LOOK_ALIKE_CHARACTER, NO_QUORUM, OTHER, UNUSABLE, UNUSED_SETTING] {
-            assert!(Finding::CODES.contains(&code), "{code}");
+        for code in BORROWED {
+            assert!(Finding::CODES.contains(code), "{code}");
         }
     }
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::node::Persistence;
-use redlock::preflight::{Finding, FindingKind, Report, RestartCost, RestartEffect};
+use redlock::preflight::{Report, RestartCost, RestartEffect};
 use serde_json::{Value, json};
 
 use crate::duration::{millis, readable};
@@ -96,13 +95,7 @@ fn is_known(cost: &RestartCost) -> bool {
 /// Whether every node may restart empty. Holders restore their locks then, but nobody restores a
 /// period.
 fn forgets_periods(report: &Report) -> bool {
-    let without_aof = report.findings().iter().filter(|finding| has_no_aof(finding)).count();
-    without_aof == report.quorum().nodes()
-}
-
-fn has_no_aof(finding: &Finding) -> bool {
-    let FindingKind::ForgetsOnRestart { persistence } = &finding.kind else { return false };
-    !matches!(persistence, Persistence::AppendOnly { .. })
+    report.restart_costs().iter().all(|cost| cost.loses_periods)
 }
 
 /// The quarantines of a restart of all nodes.

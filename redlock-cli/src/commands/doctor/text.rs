@@ -52,12 +52,12 @@ pub(super) fn report(report: &Report, ignored: &[String], colours: Colours, widt
 }
 
 /// The advice that is one long command for a shell.
-fn shell_commands(report: &Report) -> Vec<String> {
+fn shell_commands(report: &Report) -> Vec<&str> {
     let findings = report.findings().iter().filter(|finding| finding.code() == codes::FILE_PERMISSIONS);
     findings.filter_map(Finding::advice).collect()
 }
 
-fn wrap_line(line: &str, commands: &[String], width: Option<usize>) -> String {
+fn wrap_line(line: &str, commands: &[&str], width: Option<usize>) -> String {
     // A broken command could not be pasted.
     if commands.iter().any(|command| line.ends_with(command)) {
         return line.to_owned();

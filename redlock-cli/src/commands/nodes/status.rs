@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use redlock::node::{MemoryStatus, NodeSetConfig, Stage};
-use redlock::preflight::FindingKind;
 
+use crate::commands::doctor::codes;
 use crate::exit::CliError;
 use crate::listing;
 use crate::output;
@@ -40,9 +40,10 @@ impl Args {
         output::line(summary(&configs, nodes.len()));
 
         let report = builder.preflight(&nodes).await?;
-        for finding in report.findings().iter().filter(|finding| finding.node.is_none()) {
-            if let FindingKind::Other { severity, what, advice: Some(advice) } = &finding.kind {
-                output::line(format_args!("{severity}: {what}; {advice}"));
+        for finding in report.findings().iter() {
+            if [codes::NODE_SET_CONFLICT, codes::PENDING_CHANGE].contains(&finding.code()) {
+                let advice = finding.advice().unwrap_or_default();
+                output::line(format_args!("{}: {}; {advice}", finding.severity(), finding.text()));
             }
         }
 

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock::node::{MemoryStatus, Node, NodeErrorKind, Stage};
-use redlock::preflight::{Finding, FindingKind, Report, RestartEffect, Severity};
+use redlock::preflight::{Finding, Report, RestartEffect, Severity};
 use redlock::{Obstacle, ObstacleKind, Readiness};
+
+use crate::commands::doctor::codes;
 
 pub(super) struct FleetState {
     pub(super) nodes: Vec<NodeState>,
@@ -76,8 +78,7 @@ impl FleetState {
             );
         }
 
-        let same_server =
-            report.findings().iter().find(|found| matches!(found.kind, FindingKind::SameServer { .. }));
+        let same_server = report.findings().iter().find(|found| found.code() == codes::SAME_SERVER);
         Self {
             same_server: same_server.map(Finding::to_string),
             nodes: nodes
@@ -121,17 +122,7 @@ impl NodeState {
 
 /// The error of a node that replies, and would grant if clients accepted its settings.
 pub(super) fn wrong_setting<'a>(report: &'a Report, address: &str) -> Option<&'a Finding> {
-    report
-        .of(Severity::Error)
-        .find(|found| found.node.as_deref() == Some(address) && !is_obstacle(&found.kind))
-}
-
-/// Whether a node with this finding cannot grant at all. The readiness reports it then.
-fn is_obstacle(kind: &FindingKind) -> bool {
-    matches!(
-        kind,
-        FindingKind::Unusable { .. } | FindingKind::RefusesWrites { .. } | FindingKind::NotPermitted { .. }
-    )
+    report.of(Severity::Error).find(|found| found.node.as_deref() == Some(address) && found.error().is_none())
 }
 
 /// Whether the node takes part in an unfinished change of the node set.

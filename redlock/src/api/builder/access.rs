@@ -192,12 +192,28 @@ impl LocksBuilder {
         })
     }
 
+    /// Fails if the builder has a prefix, and this node's own configuration has another one.
+    ///
+    /// Applying the builder's prefix would move the locks of a running service, and ignoring it
+    /// would separate them from those of the clients that have it.
+    pub(super) fn refuse_other_prefix(&self, config: &NodeConfig) -> Result<(), BuildError> {
+        let Some(prefix) = &self.prefix else { return Ok(()) };
+        let Some(own) = config.key_prefix() else { return Ok(()) };
+        if own == prefix {
+            return Ok(());
+        }
+
+        Err(BuildError::PrefixConflict {
+            node: config.address(),
+            of_node: own.to_owned(),
+            of_builder: prefix.clone(),
+        })
+    }
+
     /// Logs a warning for each setting that has no effect.
     pub(super) fn warn_of_ignored_settings(&self) {
-        if let Some(prefix) = &self.prefix {
-            for source in &self.nodes {
-                warn_of_other_prefix(source, prefix);
-            }
+        if self.prefix.is_some() {
+            self.nodes.iter().for_each(warn_of_unknown_prefix);
         }
 
         let used: Vec<_> =
@@ -224,31 +240,13 @@ impl LocksBuilder {
     }
 }
 
-/// Logs a warning if a node does not use the builder's prefix.
-///
-/// The prefix is not applied to such nodes, because clients running earlier versions would still
-/// use the old keys.
-fn warn_of_other_prefix(source: &Source, prefix: &str) {
-    let reason = match source {
-        Source::Url(_) => return,
-        Source::Ready(node) => format!("{} keeps the key prefix that it was started with", node.address()),
-        Source::Config(config) => {
-            let Some(own) = config.key_prefix() else { return };
-            if own == prefix {
-                return;
-            }
+/// Logs a warning for a node that the caller has started, because its prefix cannot be compared
+/// with the builder's.
+fn warn_of_unknown_prefix(source: &Source) {
+    let Source::Ready(node) = source else { return };
 
-            format!("{} uses the keys {}, not {}", config.address(), key_pattern(own), key_pattern(prefix))
-        }
-    };
-
-    let advice = "LocksBuilder::prefix applies only to nodes(); set the prefix in the node's own configuration \
-                  (such as RedisConfig::prefix, or prefix in the file). Clients with different keys do not \
-                  exclude each other, so stop all of them for the change";
+    let reason = format!("{} keeps the key prefix that it was started with", node.address());
+    let advice = "LocksBuilder::prefix applies only to nodes(); set the prefix where the node is started. \
+                  Clients with different keys do not exclude each other, so stop all of them for the change";
     events::setting_ignored("prefix", &reason, advice);
-}
-
-/// Shows what keys with this prefix look like, for use in messages.
-fn key_pattern(prefix: &str) -> String {
-    if prefix.is_empty() { "NAME".to_owned() } else { format!("{prefix}:NAME") }
 }

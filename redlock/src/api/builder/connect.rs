@@ -299,7 +299,10 @@ impl LocksBuilder {
                     continue;
                 }
                 Source::Url(url) => self.config_of_url(url).map_err(|error| error.at_node(index))?,
-                Source::Config(config) => self.with_access(config.clone()),
+                Source::Config(config) => {
+                    self.refuse_other_prefix(config)?;
+                    self.with_access(config.clone())
+                }
             };
             #[cfg(feature = "zookeeper")]
             let config = config.distinguished_from(&mut zookeepers);
@@ -310,7 +313,7 @@ impl LocksBuilder {
         }
 
         self.warn_of_ignored_settings();
-        self.warn_of_suspicious_settings();
+        self.log_warnings();
         Ok(nodes)
     }
 

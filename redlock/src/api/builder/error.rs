@@ -96,6 +96,23 @@ pub enum BuildError {
         /// The feature.
         feature: &'static str,
     },
+    /// [`LocksBuilder::prefix`](crate::LocksBuilder::prefix) differs from the prefix in a node's own
+    /// configuration.
+    #[error(
+        "{node} has the prefix {of_node:?} in its own configuration, but LocksBuilder::prefix is {of_builder:?}, \
+         which applies only to nodes(). If clients already lock on this node, keep their keys: remove that call, \
+         or move its prefix into the configurations of the other nodes. Otherwise set {of_builder:?} in this \
+         node's configuration (such as RedisConfig::prefix, or prefix in the file)"
+    )]
+    #[non_exhaustive]
+    PrefixConflict {
+        /// The node's address.
+        node: String,
+        /// The prefix in its configuration.
+        of_node: String,
+        /// The builder's prefix.
+        of_builder: String,
+    },
     /// The same address was given twice. One node must not have two votes.
     #[error("{address} is given twice; every node must be a separate server")]
     DuplicateNode {

@@ -16,7 +16,7 @@ use crate::engine::query::inspect::{self, FleetView, LockView, NodeState};
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
 use crate::id::LockName;
-use crate::node::{Finding, FindingKind, Identity, Node, NodeError};
+use crate::node::{Finding, Identity, Node, NodeError};
 use crate::protocol::Quorum;
 
 /// How long a node may take to reply to [`LocksBuilder::view`], unless the node timeout is longer.
@@ -113,8 +113,8 @@ impl LocksBuilder {
     /// Checks nodes from [`look`](LocksBuilder::look) as
     /// [`Locks::preflight`](crate::Locks::preflight) does. It also works on nodes that
     /// [`build`](LocksBuilder::build) would refuse because their settings differ from these, such
-    /// as a different `maxExpiration` or node set. That is reported as a finding
-    /// ([`FindingKind::Unusable`]). It does not modify any key on the nodes. On etcd it creates one
+    /// as a different `maxExpiration` or node set. That is reported as a finding with the code
+    /// `unusable`. It does not modify any key on the nodes. On etcd it creates one
     /// empty lease, which expires.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
@@ -138,10 +138,11 @@ impl LocksBuilder {
         // Add the restart guard's own reasons why a node cannot vote.
         if let Some(restart_guard) = restart_guard {
             for error in restart_guard.excluded(nodes) {
-                report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
+                let node = Arc::clone(&error.node);
+                report.add(Finding::unusable(error).about(node));
             }
             for finding in restart_guard.roster_findings(nodes) {
-                report.add(finding.about(None));
+                report.add(finding);
             }
             report = report.hindered_by(restart_guard.assess(&*env, nodes).await);
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::LocksBuilder;
 use crate::backend::common::typos;
-use crate::node::{Code, CodedKind, Finding};
+use crate::node::{Code, Finding};
 
 const ADVICE: &str = "clients with and without that character use different locks, and do not exclude each other; \
                       stop the clients that have it, and retype the setting";
@@ -20,9 +20,9 @@ impl LocksBuilder {
         let mut warnings = Vec::new();
         for node in self.node_configs() {
             for warning in node.location().into_iter().filter_map(|(setting, text)| finding(setting, text)) {
-                let is_new = seen.insert(warning.to_string());
+                let is_new = seen.insert(warning.text().to_owned());
                 if is_new {
-                    warnings.push(warning.about(None));
+                    warnings.push(warning);
                 }
             }
         }
@@ -30,7 +30,7 @@ impl LocksBuilder {
     }
 }
 
-pub(super) fn finding(setting: &str, text: &str) -> Option<CodedKind> {
+pub(super) fn finding(setting: &str, text: &str) -> Option<Finding> {
     Some(Code::LookAlikeCharacter.warning(problem(setting, text)?).with_advice(ADVICE))
 }
 

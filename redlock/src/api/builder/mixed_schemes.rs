@@ -63,7 +63,7 @@ impl LocksBuilder {
                 let advice =
                     format!("enable TLS on every server, and repeat the scheme: {scheme}://A,{scheme}://B");
                 let finding = Code::MixedSchemes.warning(what).with_advice(advice);
-                report.add(finding.about(Some(node.address().into())));
+                report.add(finding.about(node.address().into()));
             }
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::error::BuildError;
 use crate::backend::common::access::Access;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::login::{Login, Password};
 use crate::backend::common::typos;
 use crate::backend::common::url::{ServerUrl, decode};
@@ -271,6 +272,22 @@ impl NodeConfig {
             #[cfg(feature = "memory")]
             Self::Memory => "memory".to_owned(),
             Self::NotBuilt(feature) => (*feature).to_owned(),
+        }
+    }
+
+    /// The servers that the settings name, as far as they may be shown.
+    pub(super) fn endpoints(&self) -> Vec<Endpoint> {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) => config.endpoints(),
+            #[cfg(feature = "memcached")]
+            Self::Memcached(config) => config.servers.clone(),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(config) => config.endpoints.clone(),
+            // The members of an ambiguous URL may be parts of a password.
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(config) if !config.is_masked() => config.members.clone(),
+            _ => Vec::new(),
         }
     }
 

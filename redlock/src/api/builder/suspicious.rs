@@ -10,7 +10,7 @@ use std::num::NonZeroU16;
 use super::{LocksBuilder, NodeConfig, look_alikes};
 use crate::backend::common::typos;
 use crate::id::damage;
-use crate::node::{Code, CodedKind};
+use crate::node::{Code, Finding};
 use crate::telemetry::events;
 
 /// The words that programs and templates print for a value that is not set.
@@ -20,26 +20,42 @@ const LOCATION_ADVICE: &str = "it is used as it is, so clients with the intended
                                the clients that have this one, and correct it";
 
 impl LocksBuilder {
-    /// Logs the warnings about the present nodes now, instead of each time that the builder
-    /// connects.
+    /// The warnings about settings that are valid, but probably mistakes, such as a prefix with an
+    /// unexpanded variable. It needs no connection, and each warning appears once.
+    ///
+    /// The library also logs them. They do not stop a [strict](Self::strict) client, unless they
+    /// have the code `look-alike-character`.
+    pub fn warnings(&self) -> Vec<Finding> {
+        let mut warnings = self.config_warnings.clone();
+        for warning in self.node_configs().flat_map(|node| find(&node)) {
+            let is_new = warnings.iter().all(|known| known.text() != warning.text());
+            if is_new {
+                warnings.push(warning);
+            }
+        }
+        warnings
+    }
+
+    /// Adds the warnings about a configuration file. Logs all warnings now, instead of each time
+    /// that the builder connects.
     #[cfg(feature = "config")]
-    pub(crate) fn with_warnings_logged(mut self) -> Self {
-        self.logged_warnings = self.warn_of_suspicious_settings();
+    pub(crate) fn with_warnings_logged(mut self, of_config: Vec<Finding>) -> Self {
+        self.config_warnings = of_config;
+        self.logged_warnings = self.log_warnings();
         self
     }
 
-    /// Logs each warning once, even if several nodes have it. Returns all that have been logged.
-    pub(super) fn warn_of_suspicious_settings(&self) -> BTreeSet<String> {
+    /// Logs the warnings that were not logged in advance. Returns the texts of all warnings.
+    pub(super) fn log_warnings(&self) -> BTreeSet<String> {
         let mut logged = self.logged_warnings.clone();
-        for warning in self.node_configs().flat_map(|node| find(&node)) {
-            let what = warning.to_string();
-            let is_new = logged.insert(what.clone());
+        for warning in self.warnings() {
+            let is_new = logged.insert(warning.text().to_owned());
             if is_new {
                 events::preflight_warning(
                     "",
-                    warning.code.name(),
-                    &what,
-                    &warning.advice().unwrap_or_default(),
+                    warning.code(),
+                    warning.text(),
+                    warning.advice().unwrap_or_default(),
                 );
             }
         }
@@ -48,8 +64,9 @@ impl LocksBuilder {
 }
 
 /// The warnings about one node's address, prefix and directory.
-fn find(node: &NodeConfig) -> Vec<CodedKind> {
-    let mut found: Vec<_> = hosts(&node.address()).filter_map(suspicious_host).collect();
+fn find(node: &NodeConfig) -> Vec<Finding> {
+    let mut found: Vec<_> =
+        node.endpoints().iter().filter_map(|server| suspicious_host(&server.host)).collect();
     for (setting, text) in node.location() {
         let of_setting = match setting {
             "directory" => unexpanded_path(text),
@@ -65,7 +82,7 @@ fn find(node: &NodeConfig) -> Vec<CodedKind> {
 }
 
 #[cfg(feature = "zookeeper")]
-fn ambiguous_url(node: &NodeConfig) -> Option<CodedKind> {
+fn ambiguous_url(node: &NodeConfig) -> Option<Finding> {
     let NodeConfig::ZooKeeper(config) = node else { return None };
     if !config.is_masked() {
         return None;
@@ -81,19 +98,7 @@ fn ambiguous_url(node: &NodeConfig) -> Option<CodedKind> {
     Some(Code::AmbiguousUrl.warning(what).with_advice(advice))
 }
 
-/// The host names in a node's address.
-fn hosts(address: &str) -> impl Iterator<Item = &str> {
-    // A path can have numbers and colons too.
-    let without_scheme = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let endpoints = without_scheme.split_once('/').map_or(without_scheme, |(endpoints, _)| endpoints);
-
-    // The addresses of sentinels follow the master's name, and those of a Cluster follow a label.
-    let endpoints = endpoints.rsplit_once('@').map_or(endpoints, |(_, endpoints)| endpoints);
-    let endpoints = endpoints.strip_prefix("cluster:").unwrap_or(endpoints);
-    endpoints.split(',').filter_map(|endpoint| Some(endpoint.rsplit_once(':')?.0))
-}
-
-fn suspicious_host(host: &str) -> Option<CodedKind> {
+fn suspicious_host(host: &str) -> Option<Finding> {
     let (resemblance, advice) = if host.parse::<NonZeroU16>().is_ok() {
         ("a port", "repeat the host for each port, as in HOST:7001,HOST:7002")
     } else if NO_VALUE.contains(&host) {
@@ -110,7 +115,7 @@ fn suspicious_host(host: &str) -> Option<CodedKind> {
     Some(Code::SuspiciousHost.warning(what).with_advice(advice))
 }
 
-fn damaged(setting: &str, text: &str) -> Option<CodedKind> {
+fn damaged(setting: &str, text: &str) -> Option<Finding> {
     if typos::look_alike(text).is_some() {
         return look_alikes::finding(setting, text);
     }
@@ -124,7 +129,7 @@ fn damaged(setting: &str, text: &str) -> Option<CodedKind> {
 }
 
 /// The warning for a path that only a shell would expand, such as `~/locks` or `$HOME/locks`.
-fn unexpanded_path(path: &str) -> Option<CodedKind> {
+fn unexpanded_path(path: &str) -> Option<Finding> {
     let needs_shell =
         |part: &&str| part.starts_with('~') || part.strip_prefix('$').is_some_and(damage::is_variable_name);
     let folder = path.split('/').find(needs_shell)?;
@@ -149,7 +154,7 @@ fn may_share_keys(node: &NodeConfig) -> bool {
 }
 
 /// The warning for a prefix from a library that puts the name directly behind it.
-fn trailing_separator(prefix: &str) -> Option<CodedKind> {
+fn trailing_separator(prefix: &str) -> Option<Finding> {
     let remedy = match prefix.chars().last()? {
         ':' => "remove the last colon",
         '/' | '_' | '-' | '.' => "set an empty prefix, and begin each name with this one",
@@ -179,19 +184,26 @@ mod tests {
         for prefix in ["", "due:lock", "{orders}"] {
             assert!(trailing_separator(prefix).is_none(), "{prefix}");
         }
-        for address in [
-            "0:6379",
-            "10.0.0.1:7001/2",
-            "[::1]:7001",
-            "[2001:db8::1]:1",
-            "file:///7001",
-            "file:///jobs/02:30",
-            "zookeeper://a:2181/02:30",
-            "memory",
-            "sentinel:none@a:26379",
-            "null.example.com:6379",
-        ] {
-            assert_eq!(hosts(address).find_map(suspicious_host).map(|found| found.code), None, "{address}");
+        for host in ["0", "10.0.0.1", "::1", "2001:db8::1", "null.example.com"] {
+            assert!(suspicious_host(host).is_none(), "{host}");
         }
+    }
+
+    #[cfg(all(feature = "redis", feature = "file", feature = "zookeeper"))]
+    #[test]
+    fn only_hosts_are_checked_as_hosts() {
+        use crate::backend::redis::RedisConfig;
+
+        let urls =
+            ["redis://10.0.0.1:7001/2", "file:///7001", "file:///jobs/02:30", "zookeeper://a:2181/02:30"];
+        let sentinel = |master, address| RedisConfig::sentinel(master, [address]).unwrap();
+        let builder = LocksBuilder::new().nodes(urls).redis(sentinel("none", "a:26379"));
+        assert!(builder.warnings().is_empty(), "{:?}", builder.warnings());
+
+        let builder =
+            builder.nodes(["7002", "zookeeper://a,null", "zookeeper://null"]).redis(sentinel("m", "nil"));
+        let warnings = builder.warnings();
+        let hosts: Vec<_> = warnings.iter().filter_map(|found| found.text().split(' ').next()).collect();
+        assert_eq!(hosts, ["7002", "null", "nil"]);
     }
 }

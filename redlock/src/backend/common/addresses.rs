@@ -13,7 +13,7 @@ use super::endpoint::Endpoint;
 use super::failure::Failure;
 use crate::compact::{boxed, join_all};
 use crate::env::lock;
-use crate::node::{Code, CodedKind, NodeErrorKind, Severity};
+use crate::node::{Code, Finding, NodeErrorKind, Severity};
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
 use crate::telemetry::events;
@@ -94,7 +94,7 @@ pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'static>(
     wording: &Wording,
     addresses: &'a [Endpoint],
     identify: impl Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Send + Sync + 'a,
-) -> Vec<CodedKind> {
+) -> Vec<Finding> {
     let identify =
         move |address, target| boxed(identify(address, target).map(|store| store.map(AnyStore::of)));
     compare_stores(dialer, wording, addresses, &identify).await
@@ -130,7 +130,7 @@ fn compare_stores<'a: 'b, 'b>(
     wording: &'b Wording,
     addresses: &'a [Endpoint],
     identify: &'b Identify<'a>,
-) -> BoxFuture<'b, Vec<CodedKind>> {
+) -> BoxFuture<'b, Vec<Finding>> {
     Box::pin(async move {
         let findings = compare_once(dialer, wording, addresses, identify).await;
         if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
@@ -148,7 +148,7 @@ async fn compare_once<'a>(
     wording: &Wording,
     addresses: &'a [Endpoint],
     identify: &Identify<'a>,
-) -> Vec<CodedKind> {
+) -> Vec<Finding> {
     let samples = join_all(addresses.iter().map(|address| sample(dialer, address, identify))).await;
 
     let mut findings = Vec::new();
@@ -224,7 +224,7 @@ async fn identify_repeatedly<'a>(
     Sample { is_incomplete: replies.len() < count, replies }
 }
 
-fn unchecked(address: &Endpoint, replies: usize) -> CodedKind {
+fn unchecked(address: &Endpoint, replies: usize) -> Finding {
     Code::AddressUnchecked
         .unknown(format!(
             "{address} identified its store on only {replies} of {CONNECTIONS} connections, so there may be \
@@ -233,7 +233,7 @@ fn unchecked(address: &Endpoint, replies: usize) -> CodedKind {
         .with_advice("check its load, its connection limit and any load balancer, and try again")
 }
 
-fn shared_address(wording: &Wording, address: &Endpoint) -> CodedKind {
+fn shared_address(wording: &Wording, address: &Endpoint) -> Finding {
     let stores = wording.stores;
     several_stores(
         format!("connections to {address} lead to different {stores}, which can each grant the same lock"),
@@ -241,7 +241,7 @@ fn shared_address(wording: &Wording, address: &Endpoint) -> CodedKind {
     )
 }
 
-fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreement) -> Vec<CodedKind> {
+fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreement) -> Vec<Finding> {
     match agreement {
         Agreement::Undecided | Agreement::Unknown => Vec::new(),
         Agreement::Conflict { first, second } => {
@@ -261,7 +261,7 @@ fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreemen
     }
 }
 
-fn several_stores(what: String, advice: &str) -> CodedKind {
+fn several_stores(what: String, advice: &str) -> Finding {
     Code::SeveralStores.error(what).with_advice(advice)
 }
 
@@ -293,7 +293,7 @@ mod tests {
             Box::pin(std::future::ready(store.map(Store)))
         })
         .await;
-        findings.iter().map(CodedKind::severity).collect()
+        findings.iter().map(Finding::severity).collect()
     }
 
     #[tokio::test]

@@ -7,9 +7,9 @@ use tokio::sync::oneshot;
 
 use super::task::Task;
 use crate::env::Env;
-use crate::node::{CodedKind, Diagnosis, LockDurations};
+use crate::node::{Diagnosis, Finding, LockDurations};
 
-type Check = BoxFuture<'static, Vec<CodedKind>>;
+type Check = BoxFuture<'static, Vec<Finding>>;
 
 /// Wraps `check` so that it runs on the I/O thread. The caller may not have a runtime in which to
 /// open connections.
@@ -29,7 +29,7 @@ pub(crate) fn on_io_thread<S: Send + Sync + 'static>(
     })
 }
 
-async fn run(env: Arc<dyn Env>, check: Check) -> Vec<CodedKind> {
+async fn run(env: Arc<dyn Env>, check: Check) -> Vec<Finding> {
     let (sender, findings) = oneshot::channel();
     let _task = Task::start(&*env, async move { drop(sender.send(check.await)) });
     findings.await.unwrap_or_default()

@@ -12,7 +12,7 @@ use super::state::EtcdState;
 use crate::backend::common::addresses::compare_all;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
-use crate::node::{CodedKind, Severity};
+use crate::node::{Finding, Severity};
 use crate::protocol::safety::addresses::StoreIdentity;
 
 /// The identity of the cluster that one connection has reached.
@@ -31,7 +31,7 @@ impl StoreIdentity for Sample {
 }
 
 impl EtcdState {
-    pub(super) async fn check_addresses(self: Arc<Self>) -> Vec<CodedKind> {
+    pub(super) async fn check_addresses(self: Arc<Self>) -> Vec<Finding> {
         let admission = &self.ensemble.admission;
         let dialer = &self.ensemble.transport.dialer;
         let test = LeaseTest::new(&*self.env).ok();

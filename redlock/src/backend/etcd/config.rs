@@ -24,7 +24,7 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct EtcdConfig {
-    pub(super) endpoints: Vec<Endpoint>,
+    pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(crate) quarantine: QuarantineTimer,

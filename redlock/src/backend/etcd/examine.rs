@@ -18,7 +18,7 @@ use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::{
-    Code, CodedKind, Effect, Examination, Expiring, FindingKind, Identity, NodeErrorKind, unreachable_advice,
+    Code, Effect, Examination, Expiring, Finding, Identity, NodeErrorKind, unreachable_advice,
 };
 
 /// The oldest version that is accepted.
@@ -98,11 +98,10 @@ impl EtcdState {
         let status = self.status(until).await?;
         let version = match &status {
             Some(status) => self.version(status),
-            None => FindingKind::Unreadable {
-                what: vec!["its version".to_owned(), "the size of its data".to_owned()],
-                reason: "this etcd shows its status to the root role only; locks do not need it".to_owned(),
-            }
-            .into(),
+            None => Finding::unreadable(
+                "its version, the size of its data",
+                "this etcd shows its status to the root role only; locks do not need it",
+            ),
         };
         let durability = "a majority of the members writes each lock to disk before it is granted";
         let mut findings = vec![version, Code::Durable.good(durability)];
@@ -116,7 +115,7 @@ impl EtcdState {
 
         let dialer = &self.ensemble.transport.dialer;
         if dialer.access.tls.is_some() {
-            findings.push(FindingKind::Encrypted.into());
+            findings.push(Finding::encrypted());
         }
 
         let mut examination = Examination {
@@ -127,7 +126,7 @@ impl EtcdState {
             address_check: Some(diagnosis::on_io_thread(&self.env, &self, |state, _| {
                 Box::pin(state.check_addresses())
             })),
-            ..Examination::of(findings)
+            ..Examination::new(findings)
         };
 
         for _ in 0..ROUND_TRIPS {
@@ -142,13 +141,13 @@ impl EtcdState {
         Ok(examination)
     }
 
-    fn version(&self, status: &StatusResponse) -> CodedKind {
-        let version = status.version().to_owned();
-        match version_numbers(&version) {
+    fn version(&self, status: &StatusResponse) -> Finding {
+        let version = status.version();
+        match version_numbers(version) {
             Some((major, _)) if major > MAX_KNOWN_MAJOR => Code::UnknownVersion
                 .note(format!("it is version {version}, which is newer than this library knows"))
                 .with_advice("look for a newer release of this library"),
-            _ => FindingKind::Version { version }.into(),
+            _ => Finding::version(version),
         }
     }
 
@@ -158,7 +157,7 @@ impl EtcdState {
         &self,
         until: Instant,
         is_start: bool,
-        findings: &mut Vec<CodedKind>,
+        findings: &mut Vec<Finding>,
     ) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
@@ -192,9 +191,11 @@ impl EtcdState {
             let Some(problem) = problem else { continue };
 
             // A stray address will not fix itself, so `redlock wait` must show the advice too.
-            absent.push(match problem.code {
-                Code::StrayAddress => format!("{problem}; {STRAY_ADVICE}"),
-                _ => problem.to_string(),
+            let text = problem.text();
+            absent.push(if problem.is(Code::StrayAddress) {
+                format!("{text}; {STRAY_ADVICE}")
+            } else {
+                text.to_owned()
             });
             findings.push(problem);
         }
@@ -202,7 +203,7 @@ impl EtcdState {
     }
 
     /// Explains why a member is not serving, with advice. Returns `None` if it is healthy.
-    async fn member_problem(&self, index: usize, until: Instant) -> Option<CodedKind> {
+    async fn member_problem(&self, index: usize, until: Instant) -> Option<Finding> {
         let address = &self.ensemble.members()[index].address;
 
         // Use only a quarter of the remaining time, so that a hung member leaves time for the other
@@ -243,7 +244,7 @@ impl EtcdState {
 
     /// Checks that the user may read our keys. Missing write permission is not detected until the
     /// first lock.
-    async fn check_permissions(&self, until: Instant) -> CodedKind {
+    async fn check_permissions(&self, until: Instant) -> Finding {
         let lock_prefix = match self.prefix.as_str() {
             "" => "redlock".to_owned(),
             prefix => format!("{prefix}:"),
@@ -268,7 +269,7 @@ impl EtcdState {
         Code::Permitted.good("this user can read all required keys")
     }
 
-    async fn check_alarms(&self, until: Instant) -> Vec<CodedKind> {
+    async fn check_alarms(&self, until: Instant) -> Vec<Finding> {
         let request = |client: Client| async move {
             client.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await
         };
@@ -280,11 +281,9 @@ impl EtcdState {
     }
 }
 
-fn alarm_finding(alarm: AlarmType) -> Option<CodedKind> {
+fn alarm_finding(alarm: AlarmType) -> Option<Finding> {
     match alarm {
-        AlarmType::Nospace => {
-            Some(FindingKind::RefusesWrites { reason: NO_SPACE.to_owned(), setting: None }.into())
-        }
+        AlarmType::Nospace => Some(Finding::refuses_writes(NO_SPACE)),
         AlarmType::Corrupt => {
             Some(Code::CorruptData.error("a member's data is corrupt").with_advice("restore that member"))
         }
@@ -313,7 +312,7 @@ fn supported(version: &str) -> Result<String> {
 
 /// Assesses the size of the cluster. `given` is the number of members in the client's
 /// configuration.
-fn member_count_finding(members: usize, given: usize) -> CodedKind {
+fn member_count_finding(members: usize, given: usize) -> Finding {
     let tolerates = members.saturating_sub(1) / 2;
     let s = if members == 1 { "" } else { "s" };
     let what = format!("it has {members} member{s}, of which {tolerates} may fail ({given} configured here)");
@@ -331,7 +330,7 @@ fn member_count_finding(members: usize, given: usize) -> CodedKind {
 }
 
 /// Reports the size of the data, with a warning above 80 % of the quota.
-fn size_finding(status: &StatusResponse) -> CodedKind {
+fn size_finding(status: &StatusResponse) -> Finding {
     const MIB: u64 = 1 << 20;
 
     let used = u64::try_from(status.db_size()).unwrap_or(0);
@@ -350,8 +349,8 @@ fn size_finding(status: &StatusResponse) -> CodedKind {
         .with_advice("compact and defragment it, and set auto-compaction-retention")
 }
 
-fn unreadable(what: &str, failure: &Failure) -> CodedKind {
-    FindingKind::Unreadable { what: vec![what.to_owned()], reason: failure.detail.clone() }.into()
+fn unreadable(what: &str, failure: &Failure) -> Finding {
+    Finding::unreadable(what, &failure.detail)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::failure::{Result, cannot};
 use crate::backend::common::failure::Failure;
-use crate::node::{Code, CodedKind, NodeErrorKind};
+use crate::node::{Code, Finding, NodeErrorKind};
 
 /// File systems that other machines may share. We cannot rely on those machines to share our
 /// flock(2) locks or our clock.
@@ -98,7 +98,7 @@ impl FileSystem {
 
     /// Reports when the directory at `path`, whose files belong to `user`, will be cleared.
     /// `has_logind` says whether systemd-logind manages login sessions.
-    pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> CodedKind {
+    pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> Finding {
         if let Some(why) = cleared_at_logout(path, user, has_logind) {
             return Code::ClearedAtLogout
                 .warning(format!(

@@ -21,7 +21,7 @@ use rustix::process::geteuid;
 use super::failure::{Result, cannot, cannot_io, foreign_link};
 use super::file_system::FileSystem;
 use super::folder::{Folder, Permissions};
-use crate::node::CodedKind;
+use crate::node::Finding;
 
 /// The flags for opening a folder in order to read its entries.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
@@ -78,7 +78,7 @@ impl Root {
     }
 
     /// Returns the preflight finding about when the directory will be cleared.
-    pub(super) fn lifetime(&self) -> Result<CodedKind> {
+    pub(super) fn lifetime(&self) -> Result<Finding> {
         let directory = self.open(false)?.ok_or_else(|| cannot("open", &self.path)(Errno::NOENT))?;
         let path = self.path.canonicalize().map_err(cannot_io("open", &self.path))?;
 

@@ -11,7 +11,7 @@ use super::shard::Shard;
 use crate::backend::common::addresses::{Wording, compare_all};
 use crate::backend::common::failure::Failure;
 use crate::compact::join_all;
-use crate::node::CodedKind;
+use crate::node::Finding;
 use crate::protocol::safety::addresses::StoreIdentity;
 
 const WORDING: Wording =
@@ -32,12 +32,12 @@ pub(super) fn conflict(one: Process, other: Process) -> Failure {
 
 /// The operator's check that each address leads to a single server. Addresses are not compared with
 /// each other, because shards are meant to be different servers.
-pub(super) async fn check_all(shards: &[Arc<Shard>]) -> Vec<CodedKind> {
+pub(super) async fn check_all(shards: &[Arc<Shard>]) -> Vec<Finding> {
     let checks: Vec<_> = shards.iter().map(|shard| check(shard)).collect();
     join_all(checks).await.into_iter().flatten().collect()
 }
 
-async fn check(shard: &Shard) -> Vec<CodedKind> {
+async fn check(shard: &Shard) -> Vec<Finding> {
     let addresses = std::slice::from_ref(&shard.server);
     compare_all(&shard.dialer, &WORDING, addresses, |_, target| try_identify(shard, target)).await
 }

@@ -9,9 +9,7 @@ use super::keys;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
 use crate::backend::common::failure::Failure;
-use crate::node::{
-    Code, CodedKind, Effect, Examination, FindingKind, Forecast, Hazard, Level, is_this_machine,
-};
+use crate::node::{Code, Effect, Examination, Finding, Forecast, Hazard, Level, is_this_machine};
 
 type Stats = [(String, String)];
 
@@ -38,7 +36,7 @@ impl Shard {
 
         let host = &self.server.host;
         let mut examination =
-            Examination::of(findings(stats, settings, host, &self.config, &session.version));
+            Examination::new(findings(stats, settings, host, &self.config, &session.version));
         examination.host = Some(host.clone());
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
@@ -54,7 +52,7 @@ impl Shard {
         // test could make it evict a lock.
         if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
             let reason = self.full(Effect::None).detail;
-            examination.findings.push(FindingKind::RefusesWrites { reason, setting: None });
+            examination.findings.push(Finding::refuses_writes(&reason));
         }
         Ok(examination)
     }
@@ -79,9 +77,9 @@ fn findings(
     host: &str,
     config: &MemcachedConfig,
     version: &str,
-) -> Vec<CodedKind> {
+) -> Vec<Finding> {
     let mut findings = vec![
-        FindingKind::Version { version: version.to_owned() }.into(),
+        Finding::version(version),
         Code::RestartLosesLocks.warning("a restart loses all locks").with_advice(restart_advice(config)),
     ];
 
@@ -106,10 +104,10 @@ fn restart_advice(config: &MemcachedConfig) -> &'static str {
 }
 
 /// Reports what the server does when its memory is full.
-fn check_eviction_settings(settings: &Stats, findings: &mut Vec<CodedKind>) {
+fn check_eviction_settings(settings: &Stats, findings: &mut Vec<Finding>) {
     match field(settings, "evictions") {
         Some("off") => {
-            findings.push(FindingKind::NeverEvicts.into());
+            findings.push(Finding::never_evicts());
             if field(settings, "slab_reassign") == Some("yes") {
                 findings.push(Code::SlabReassign.note("moves memory between item sizes (slab_reassign yes), and may drop items to do so when it is full").with_advice("start it with -o no_slab_reassign, or give it far more memory than it uses"));
             }
@@ -119,18 +117,12 @@ fn check_eviction_settings(settings: &Stats, findings: &mut Vec<CodedKind>) {
                 .warning("evicts items when its memory is full, including locks")
                 .with_advice("start it with -M, which refuses new items instead, and use it only for locks"),
         ),
-        None => findings.push(
-            FindingKind::Unreadable {
-                what: vec!["evictions".to_owned()],
-                reason: "the server does not report this setting".to_owned(),
-            }
-            .into(),
-        ),
+        None => findings.push(Finding::unreadable("evictions", "the server does not report this setting")),
     }
 }
 
 /// Reports further risks of losing locks: a proxy, a lack of memory, and flushes.
-fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<CodedKind>) {
+fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<Finding>) {
     if field(settings, "proxy_enabled") == Some("yes") {
         findings.push(Code::Proxy.warning("is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it").with_advice("connect to those servers directly"));
     }
@@ -158,20 +150,20 @@ fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: 
     }
 }
 
-fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<CodedKind>) {
+fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<Finding>) {
     findings.extend(connection_usage(stats, settings).and_then(|forecast| forecast.finding));
 
     if let Some(after) = number(settings, "idle_timeout")
         && after > 0
     {
-        findings.push(FindingKind::ClosesIdle { after: Duration::from_secs(after) }.into());
+        findings.push(Finding::closes_idle(Duration::from_secs(after)));
     }
 }
 
 /// Warns of plain text and of a missing login, unless the server is on this machine.
-fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Vec<CodedKind>) {
+fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Vec<Finding>) {
     if has_tls {
-        findings.push(FindingKind::Encrypted.into());
+        findings.push(Finding::encrypted());
     } else if !is_this_machine(host) {
         findings.push(
             Code::PlainText

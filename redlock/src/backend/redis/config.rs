@@ -340,6 +340,17 @@ impl RedisConfig {
         (self.topology == Topology::Fixed && self.socket.is_none()).then(|| self.endpoint())
     }
 
+    /// The servers that this configuration names: one server, the sentinels or the seeds. A Unix
+    /// socket has none.
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        match &self.topology {
+            Topology::Fixed => Vec::from_iter(self.single_server()),
+            Topology::Sentinel { sentinels: servers, .. } | Topology::Cluster { seeds: servers } => {
+                servers.clone()
+            }
+        }
+    }
+
     /// The address of a single server, without the database.
     pub(super) fn server_address(&self) -> String {
         self.socket.as_deref().map_or_else(|| self.endpoint().to_string(), url::of_socket)

@@ -22,7 +22,7 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 /// password.
 #[derive(Clone, PartialEq)]
 pub struct ZooKeeperConfig {
-    pub(super) members: Vec<Endpoint>,
+    pub(crate) members: Vec<Endpoint>,
     /// The path from the URL, below which all znodes are stored. Empty for the root.
     pub(super) folder: String,
     /// Replaces the address in all output, if the members and the path may be parts of a password.

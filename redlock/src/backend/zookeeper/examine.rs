@@ -15,7 +15,7 @@ use crate::backend::common::credentials::Credentials;
 use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
-use crate::node::{Code, CodedKind, Examination, FindingKind, NodeError, Severity, is_this_machine};
+use crate::node::{Code, Examination, Finding, NodeError, Severity, is_this_machine};
 
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
@@ -27,14 +27,14 @@ pub(super) async fn examine(
     let round_trips = measure_round_trips(shared, session).await?;
 
     let version = match four_letter_words::version(shared, session.member).await {
-        Ok(version) => FindingKind::Version { version },
-        Err(reason) => FindingKind::Unreadable { what: vec!["its version (srvr)".into()], reason },
+        Ok(version) => Finding::version(&version),
+        Err(reason) => Finding::unreadable("its version (srvr)", &reason),
     };
-    let mut findings = vec![version.into()];
+    let mut findings = vec![version];
     findings.extend(check_session_timeout(shared, session));
     check_security(shared, &mut findings);
 
-    let mut examination = Examination::of(findings);
+    let mut examination = Examination::new(findings);
     if let [only] = &shared.config.members[..] {
         examination.host = Some(only.host.to_string());
     }
@@ -52,7 +52,7 @@ pub(super) async fn examine(
     Ok(examination)
 }
 
-async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<CodedKind> {
+async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<Finding> {
     let shared = &*shared;
     let Ok(credentials) = credentials(shared).await else { return Vec::new() };
     let credentials = credentials.as_ref();
@@ -98,13 +98,13 @@ async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Resu
 }
 
 /// Reports on TLS and on the login. An ensemble on this machine needs neither.
-fn check_security(shared: &ZooKeeperState, findings: &mut Vec<CodedKind>) {
+fn check_security(shared: &ZooKeeperState, findings: &mut Vec<Finding>) {
     let is_local = shared.config.members.iter().all(|member| is_this_machine(&member.host));
 
     if shared.config.access.tls.is_some() {
-        findings.push(FindingKind::Encrypted.into());
+        findings.push(Finding::encrypted());
     } else if !is_local {
-        findings.push(FindingKind::PlainText.into());
+        findings.push(Finding::plain_text());
     }
 
     if !shared.config.access.login.is_set() && !is_local {
@@ -117,7 +117,7 @@ fn check_security(shared: &ZooKeeperState, findings: &mut Vec<CodedKind>) {
 }
 
 /// Reports a granted session timeout that is too short for the longest TTL.
-fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<CodedKind> {
+fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<Finding> {
     let granted = session.timeout;
     let max_ttl = granted.saturating_sub(shared.config.overhead());
     if max_ttl >= shared.config.longest_ttl {

@@ -14,8 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::compact::sort_few;
-use crate::engine::fleet::voting::rejection::same_server;
-use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
+use crate::node::{MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 pub(crate) use prediction::{FleetSnapshot, NodeSnapshot, Usage};
 
@@ -246,36 +245,6 @@ impl Readiness {
 impl Obstacle {
     pub(crate) fn failed(error: &NodeError) -> Self {
         Self { node: Arc::clone(&error.node), kind: ObstacleKind::Failed(error.clone()) }
-    }
-
-    /// The obstacle that follows from a finding, if it keeps the node from granting.
-    pub(crate) fn found(finding: &Finding) -> Option<Self> {
-        if let FindingKind::SameServer { first, second } = &finding.kind {
-            let error = NodeError::not_applied(second, NodeErrorKind::Foreign, same_server(first));
-            return Some(Self::failed(&error));
-        }
-
-        // Other fleet-wide findings do not keep any particular node from voting.
-        let node = finding.node.as_ref()?;
-        let (kind, detail) = match &finding.kind {
-            FindingKind::Unreachable { error } | FindingKind::Unusable { error } => {
-                return Some(Self::failed(error));
-            }
-            // The test write can miss this: it reaches only one master of a Cluster, and is skipped
-            // if its key exists.
-            FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory => {
-                (NodeErrorKind::ReadOnly, "memory is full (maxmemory)".to_owned())
-            }
-            FindingKind::Slow { median, timeout } if median > timeout => {
-                (NodeErrorKind::Timeout, finding.kind.to_string())
-            }
-            FindingKind::Loading => (NodeErrorKind::NotReady, finding.kind.to_string()),
-            FindingKind::NotPermitted { .. } => (NodeErrorKind::Denied, finding.kind.to_string()),
-            FindingKind::RefusesWrites { reason, .. } => (NodeErrorKind::ReadOnly, reason.clone()),
-            FindingKind::DiskFails { .. } => (NodeErrorKind::ReadOnly, finding.kind.to_string()),
-            _ => return None,
-        };
-        Some(Self::failed(&NodeError::not_applied(node, kind, detail)))
     }
 
     /// Whether this obstacle lasts until somebody changes a setting or a key.

@@ -11,7 +11,7 @@ use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
-use crate::node::{FindingKind, MemoryStatus, Node, NodeErrorKind, Severity};
+use crate::node::{Detail, MemoryStatus, Node, NodeErrorKind, Severity};
 use crate::telemetry::{NodeFault, NodeStatus, NodeWarnings};
 
 /// The interval between two checks while all nodes can vote.
@@ -99,13 +99,11 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
 /// could not be examined.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
     let mut findings = report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
-    let is_unexamined = findings
-        .clone()
-        .any(|found| matches!(found.kind, FindingKind::Unreachable { .. } | FindingKind::Unusable { .. }));
+    let is_unexamined = findings.clone().any(|found| matches!(found.detail, Detail::Failure(_)));
     if is_unexamined {
         return;
     }
 
-    let risk = findings.find(|found| found.severity() == Severity::Error && Obstacle::found(found).is_none());
-    status.set_unsafe(risk.map(|found| &found.kind));
+    let risk = findings.find(|found| found.severity() == Severity::Error && found.error().is_none());
+    status.set_unsafe(risk);
 }

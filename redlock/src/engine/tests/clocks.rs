@@ -206,7 +206,6 @@ fn clock_without_a_vote_is_not_listed_as_passed() {
     fleet.stores[0].step_clock(JUMP_MICROS);
 
     let report = fleet.run(fleet.locks.preflight());
-    let passed =
-        report.findings().iter().filter(|found| matches!(found.kind, FindingKind::ClockAgrees { .. }));
+    let passed = report.findings().iter().filter(|found| found.is(Code::ClockAgrees));
     assert_eq!(passed.filter_map(|found| found.node.as_deref()).collect::<Vec<_>>(), ["node1", "node2"]);
 }

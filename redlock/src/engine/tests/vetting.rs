@@ -2,8 +2,8 @@ use super::fixture::*;
 use crate::BuildError;
 use crate::engine::fleet::CheckState;
 
-fn evicts() -> FindingKind {
-    FindingKind::Evicts { policy: "allkeys-lru".to_owned(), maxmemory: 1 }
+fn evicts() -> Finding {
+    Code::Eviction.error("evicts locks")
 }
 
 /// Another process takes over with the same marker, so only its checks can keep it out.
@@ -24,7 +24,8 @@ fn new_process_votes_after_its_checks() {
 
 #[test]
 fn unsafe_setting_keeps_out_a_new_process_and_stops_a_start() {
-    let findings = [evicts(), FindingKind::Unidentified { field: "run_id" }];
+    let findings =
+        [evicts(), Code::NoServerId.warning("reports no run_id").with_detail(Detail::MissingId("run_id"))];
     for finding in findings {
         let fleet = Fleet::new(3);
         fleet.server(1).examination.findings.push(finding);

@@ -3,7 +3,7 @@
 //! One cause has one code on every store. Operators put codes into their scripts, so a code is
 //! never renamed or removed. Each one needs a row in `docs/runbook.md`.
 
-use super::FindingKind;
+use super::{Finding, Severity};
 
 macro_rules! codes {
     ($($code:ident = $name:literal,)*) => {
@@ -130,55 +130,34 @@ codes! {
     ClockAgrees = "clock-agrees",
     FastReplies = "fast-replies",
 
-    // A finding of the user's own code.
+    // A custom store's finding that has no more precise code.
     Other = "other",
 }
 
+/// Build a finding from its code, as in `Code::Proxy.warning(text).with_advice(advice)`.
+#[allow(dead_code, reason = "which severities occur depends on the stores that are compiled in")]
 impl Code {
-    /// The code that follows from the kind alone.
-    pub(super) fn of(kind: &FindingKind) -> Self {
-        match kind {
-            FindingKind::InProcess => Self::InProcess,
-            FindingKind::IndependentMaster => Self::IndependentMaster,
-            FindingKind::Version { .. } => Self::Version,
-            FindingKind::NeverEvicts => Self::NeverEvicts,
-            FindingKind::Durable => Self::Durable,
-            FindingKind::Permitted => Self::Permitted,
-            FindingKind::Encrypted => Self::Encrypted,
-            FindingKind::ClockAgrees { .. } => Self::ClockAgrees,
-            FindingKind::Prompt { .. } => Self::FastReplies,
-            FindingKind::ClosesIdle { .. } => Self::ClosesIdle,
-            FindingKind::SameHost { .. } | FindingKind::SameHostLocal { .. } => Self::SameHost,
-            FindingKind::VersionsDiffer { .. } => Self::VersionsDiffer,
-            FindingKind::PoliciesDiffer { .. } => Self::PoliciesDiffer,
-            FindingKind::NotExamined => Self::NotExamined,
-            FindingKind::Unreadable { .. } => Self::UnreadableSetting,
-            FindingKind::Unreachable { .. } => Self::Unreachable,
-            FindingKind::Unusable { .. } => Self::Unusable,
-            FindingKind::HasReplicas { .. } => Self::HasReplicas,
-            FindingKind::ClusterMember => Self::ClusterMember,
-            FindingKind::Evicts { .. }
-            | FindingKind::MayEvict { .. }
-            | FindingKind::EvictionAllowed { .. } => Self::Eviction,
-            FindingKind::RefusesWrites { .. } => Self::RefusesWrites,
-            FindingKind::LacksReplicas { .. } => Self::MissingReplicas,
-            FindingKind::MemoryNearlyFull { .. } => Self::MemoryNearlyFull,
-            FindingKind::ForgetsOnRestart { .. } => Self::RestartLosesLocks,
-            FindingKind::DiskFails { .. } => Self::DiskFails,
-            FindingKind::Loading => Self::Loading,
-            FindingKind::ClientsNearlyFull { .. } => Self::ConnectionsNearlyFull,
-            FindingKind::NotPermitted { .. } => Self::NotPermitted,
-            FindingKind::PlainText => Self::PlainText,
-            FindingKind::NoPassword => Self::NoLogin,
-            FindingKind::UnusedPassword => Self::UnusedPassword,
-            FindingKind::ClockOff { .. } => Self::ClockOffset,
-            FindingKind::Slow { .. } => Self::SlowReplies,
-            FindingKind::SameServer { .. } => Self::SameServer,
-            FindingKind::NoQuorum { .. } => Self::NoQuorum,
-            FindingKind::SingleNode => Self::SingleServer,
-            FindingKind::EvenNodes { .. } => Self::EvenCount,
-            FindingKind::Unidentified { .. } => Self::NoServerId,
-            FindingKind::Other { .. } => Self::Other,
-        }
+    pub(crate) fn finding(self, severity: Severity, text: impl AsRef<str>) -> Finding {
+        Finding::new(self.name(), severity, text)
+    }
+
+    pub(crate) fn good(self, text: impl AsRef<str>) -> Finding {
+        self.finding(Severity::Good, text)
+    }
+
+    pub(crate) fn note(self, text: impl AsRef<str>) -> Finding {
+        self.finding(Severity::Note, text)
+    }
+
+    pub(crate) fn unknown(self, text: impl AsRef<str>) -> Finding {
+        self.finding(Severity::Unknown, text)
+    }
+
+    pub(crate) fn warning(self, text: impl AsRef<str>) -> Finding {
+        self.finding(Severity::Warning, text)
+    }
+
+    pub(crate) fn error(self, text: impl AsRef<str>) -> Finding {
+        self.finding(Severity::Error, text)
     }
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::node::FindingKind;
+use crate::node::Code;
 
 /// Runs a check every 15 s, each with the connections of the node's servers in percent. Returns the
 /// seconds at which the warning has begun or ended.
@@ -59,8 +59,7 @@ fn uncertain_reading_is_no_evidence() {
     let warns_after = |levels: &[Level]| {
         let mut warning = Warning::new("node", Hazard::Clock);
         for (check, &level) in (0..).zip(levels) {
-            let finding =
-                FindingKind::ClockOff { off: Duration::MAX, ahead: true, allowance: Duration::ZERO };
+            let finding = Code::ClockOffset.warning("its clock is ahead");
             let forecast = Forecast::new(Hazard::Clock, level, finding);
             warning.update("node", Some(&forecast), Instant::default() + MARGINAL_DELAY * check);
         }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use redlock::Locks;
-use redlock::preflight::FindingKind;
 use tokio::time::sleep;
 
 use crate::load::Load;
@@ -21,9 +20,9 @@ pub(crate) async fn keep_checking(locks: Locks, load: Load) {
 
     loop {
         for finding in locks.preflight().await.findings() {
-            match finding.kind {
-                FindingKind::ClockOff { .. } => load.report(&format!("clock-warning {finding}")),
-                FindingKind::ClockAgrees { .. } => load.report(&format!("clock-passed {finding}")),
+            match finding.code() {
+                "clock-offset" => load.report(&format!("clock-warning {finding}")),
+                "clock-agrees" => load.report(&format!("clock-passed {finding}")),
                 _ => {}
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
-use redlock::preflight::{Finding, FindingKind, Report, Severity};
+use redlock::preflight::{Finding, Report, Severity};
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{BuildError, Locks, LocksBuilder};
 use redlock_testkit::support::patient;
@@ -54,28 +54,30 @@ fn look_at_url(url: String) -> Report {
     block_on(build([url]).preflight())
 }
 
-/// The only finding that matches `wanted`. It must have this severity.
+/// The findings with this code.
+fn all<'a>(report: &'a Report, code: &str) -> Vec<&'a Finding> {
+    assert!(Finding::CODES.contains(&code), "there is no code {code}");
+    report.findings().iter().filter(|finding| finding.code() == code).collect()
+}
+
+/// The only finding with this code. It must have this severity.
 #[track_caller]
-fn only(report: &Report, severity: Severity, wanted: impl Fn(&FindingKind) -> bool) -> Finding {
-    let found: Vec<&Finding> = report.findings().iter().filter(|finding| wanted(&finding.kind)).collect();
+fn only(report: &Report, severity: Severity, code: &str) -> Finding {
+    let found = all(report, code);
     let [finding] = found.as_slice() else { panic!("{} such findings in\n{report}", found.len()) };
     assert_eq!(finding.severity(), severity, "{finding}");
     (*finding).clone()
 }
 
 #[track_caller]
-fn none(report: &Report, unwanted: impl Fn(&FindingKind) -> bool) {
-    let found = report.findings().iter().find(|finding| unwanted(&finding.kind));
-    assert!(found.is_none(), "{found:?} in\n{report}");
+fn none(report: &Report, code: &str) {
+    assert!(all(report, code).is_empty(), "{code} in\n{report}");
 }
 
-/// The unreadable settings, each with the node's reason.
-fn unreadable(report: &Report) -> Vec<(Vec<String>, String)> {
-    let unread = report.findings().iter().filter_map(|finding| match &finding.kind {
-        FindingKind::Unreadable { what, reason } => Some((what.clone(), reason.clone())),
-        _ => None,
-    });
-    unread.collect()
+/// The lists of unreadable settings, each with the node's reason.
+fn unreadable(report: &Report) -> Vec<(&str, &str)> {
+    let unread = all(report, "unreadable-setting").into_iter();
+    unread.map(|finding| finding.text().split_once(" could not be read: ").unwrap()).collect()
 }
 
 fn set(server: &RedisServer, name: &str, value: &str) {

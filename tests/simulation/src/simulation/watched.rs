@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use redlock::backend::memory::MemoryNode;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    AcquireRequest, Blocker, Examination, ExtendRequest, FindingKind, Identity, Inspection, LockMode,
+    AcquireRequest, Blocker, Examination, ExtendRequest, Finding, Identity, Inspection, LockMode,
     MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, RaiseRequest, ReleaseRequest,
-    Released, Reply, RevokeRequest, Watch,
+    Released, Reply, RevokeRequest, Severity, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken, Ttl};
@@ -140,7 +140,7 @@ impl NodeWrapper for Watched {
     /// Hides that the table is in this process: it stands for a server.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let evicts = || FindingKind::Evicts { policy: "volatile-lru".to_owned(), maxmemory: 1 << 22 };
+            let evicts = || Finding::new("eviction", Severity::Error, "evicts locks when its memory is full");
             let mut examination = if self.ledger.now().scene.evicts(self.index) {
                 Examination::new(vec![evicts()])
             } else {

@@ -15,7 +15,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::tls::{Tls, TlsServer, handshake};
 use crate::compact::join_all;
 use crate::env::lock;
-use crate::node::{CodedKind, Diagnosis, Expiring, Forecast, Hazard, Level};
+use crate::node::{Diagnosis, Expiring, Finding, Forecast, Hazard, Level};
 
 /// Returns warnings based on the recorded dates, along with a check that confirms them.
 pub(super) fn expiring(dialer: &Arc<Dialer>, tls: &Tls) -> Expiring {
@@ -107,7 +107,7 @@ impl Dialer {
         tls.current().validity.is_some_and(|validity| validity.is_overdue(self.date()))
     }
 
-    fn client_warning(&self, tls: &Tls) -> Option<CodedKind> {
+    fn client_warning(&self, tls: &Tls) -> Option<Finding> {
         tls.current().validity?.warning("this client's certificate", self.date())
     }
 
@@ -117,7 +117,7 @@ impl Dialer {
     }
 }
 
-fn forecast(hazard: Hazard, warning: Option<CodedKind>) -> Forecast {
+fn forecast(hazard: Hazard, warning: Option<Finding>) -> Forecast {
     match warning {
         Some(warning) => Forecast::new(hazard, Level::WellAbove, warning),
         None => Forecast::harmless(hazard),

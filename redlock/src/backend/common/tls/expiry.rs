@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error};
 
 use crate::id::Instant;
-use crate::node::{Code, CodedKind};
+use crate::node::{Code, Finding};
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
@@ -45,7 +45,7 @@ impl Validity {
     }
 
     /// The warning about this certificate, if it expires soon. `subject` begins the sentence.
-    pub(crate) fn warning(self, subject: &str, now: u64) -> Option<CodedKind> {
+    pub(crate) fn warning(self, subject: &str, now: u64) -> Option<Finding> {
         let remaining = self.remaining_if_short(now)?;
         let what = if now > self.end {
             format!("{subject} has expired")

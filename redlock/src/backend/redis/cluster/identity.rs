@@ -19,7 +19,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::redis::session::state::{MemberCheck, Session};
 use crate::env::lock;
 use crate::id::Instant;
-use crate::node::{Cause, Code, CodedKind, NodeErrorKind, is_this_machine};
+use crate::node::{Cause, Code, Finding, NodeErrorKind, is_this_machine};
 use crate::protocol::safety::announced::{ClusterMode, ReachedMember, Recognition};
 
 const UNKNOWN_ADVICE: &str = "allow +cluster|slots on every member, or make sure that the announced addresses \
@@ -120,7 +120,7 @@ impl MemberCheck for MemberIdentity {
 }
 
 /// The finding for masters that are in use without having been confirmed.
-pub(super) fn diagnose(cluster: &ClusterState) -> Option<CodedKind> {
+pub(super) fn diagnose(cluster: &ClusterState) -> Option<Finding> {
     let mut unknown = Vec::new();
     for master in cluster.masters() {
         let is_confirmed = master.state.member_check.as_ref().is_some_and(|check| check.is_confirmed());

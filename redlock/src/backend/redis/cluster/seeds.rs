@@ -16,7 +16,7 @@ use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::forming::Forming;
-use crate::node::{Cause, CodedKind, Diagnosis, NodeErrorKind};
+use crate::node::{Cause, Diagnosis, Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::last_seen::{LastSeen, Retention};
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity as _, group_by_store};
 
@@ -195,7 +195,7 @@ pub(super) fn address_check(state: &Arc<ClusterState>) -> Diagnosis {
     diagnosis::on_io_thread(&state.env, state, |state, _| Box::pin(async move { compare_all(&state).await }))
 }
 
-async fn compare_all(state: &ClusterState) -> Vec<CodedKind> {
+async fn compare_all(state: &ClusterState) -> Vec<Finding> {
     let mut findings = addresses::compare_all(&state.dialer, &WORDING, &state.seeds, |seed, address| {
         Box::pin(async move { Some(state.read_slots_at(seed, vec![address]).await.ok()?.members) })
     })

@@ -2,7 +2,7 @@ use super::seeds::{Seeds, Verdict};
 use super::*;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::redis::tests::server::*;
-use crate::node::{Cause, FindingKind};
+use crate::node::{Cause, Code};
 
 /// Makes the member report a Cluster of these masters, with equal shares of the slots.
 fn report(member: &FakeRedis, masters: &[&FakeRedis]) {
@@ -146,7 +146,7 @@ async fn checks_cover_every_master() {
 
     let examination = node.examine().await.unwrap();
     assert_eq!(examination.processes, identity.processes);
-    assert!(examination.findings.iter().any(|kind| matches!(kind, FindingKind::Evicts { .. })));
+    assert!(examination.findings.iter().any(|found| found.is(Code::Eviction)));
     assert!(examination.address_check.is_some());
 }
 

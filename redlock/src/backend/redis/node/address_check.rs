@@ -10,7 +10,7 @@ use crate::backend::redis::session::server_reads::read_server;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
-use crate::node::{CodedKind, Diagnosis};
+use crate::node::{Diagnosis, Finding};
 use crate::protocol::safety::addresses::StoreIdentity;
 
 const WORDING: Wording = Wording { stores: "Redis servers", remedy: "give each server as a node of its own" };
@@ -30,7 +30,7 @@ pub(crate) fn of_master(state: &Arc<NodeState>) -> Diagnosis {
     })
 }
 
-async fn compare_connections(state: &NodeState) -> Vec<CodedKind> {
+async fn compare_connections(state: &NodeState) -> Vec<Finding> {
     let servers = [state.config.endpoint()];
     addresses::compare_all(&state.dialer, &WORDING, &servers, |server, address| {
         Box::pin(identify(state, server, address))

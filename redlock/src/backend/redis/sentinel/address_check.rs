@@ -16,7 +16,7 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::env::lock;
-use crate::node::{Code, CodedKind, Diagnosis};
+use crate::node::{Code, Diagnosis, Finding};
 use crate::protocol::safety::addresses::StoreIdentity;
 use crate::protocol::safety::failover::claims::Claim;
 
@@ -52,7 +52,7 @@ pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
     })
 }
 
-async fn compare_sentinels(state: &NodeState) -> Vec<CodedKind> {
+async fn compare_sentinels(state: &NodeState) -> Vec<Finding> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
 
     let warnings = &Mutex::default();

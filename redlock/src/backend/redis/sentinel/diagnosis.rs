@@ -11,16 +11,15 @@ use crate::backend::common::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Ttl;
-use crate::node::{Cause, Code, CodedKind, Diagnosis, FindingKind};
+use crate::node::{Cause, Code, Diagnosis, Finding};
 
 pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
     on_io_thread(&state.env, state, |state, locks| Box::pin(async move { diagnose(&state, locks.ttl).await }))
 }
 
-async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<CodedKind> {
+async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<Finding> {
     let Some(session) = state.connectivity.now().session().cloned() else {
-        let what = vec!["the state of the replicas".to_owned()];
-        return vec![FindingKind::Unreadable { what, reason: "the connection has ended".to_owned() }.into()];
+        return vec![Finding::unreadable("the state of the replicas", "the connection has ended")];
     };
 
     let master = session.config.endpoint();

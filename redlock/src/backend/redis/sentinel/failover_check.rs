@@ -19,7 +19,7 @@ use crate::backend::common::task::within;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::compact::join_all;
-use crate::node::{Code, CodedKind, LockDurations, NodeErrorKind};
+use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
 /// A replica that has left the pings of all sentinels unanswered for this long is unlikely to
@@ -32,7 +32,7 @@ const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 const ALLOW_ACCESS: &str = "if it is running, let every client connect and log in; \
     until then, a planned failover may give a lock a second holder";
 
-pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<CodedKind> {
+pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<Finding> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
     let (replies, master) =
         join(query_all(state, master_name, sentinels, true, Wait::ForAll), read_master(state)).await;
@@ -77,7 +77,7 @@ async fn check_replicas(
     master_name: &str,
     listed: Vec<Endpoint>,
     monitored: &[MonitoredReplica],
-) -> Vec<CodedKind> {
+) -> Vec<Finding> {
     let mut replicas = Vec::new();
     for replica in listed {
         if replicas.len() < MAX_REPLICAS && !replicas.contains(&replica) {
@@ -111,7 +111,7 @@ async fn query_replica(
     }
 }
 
-fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Failure) -> CodedKind {
+fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Failure) -> Finding {
     // Sentinels never forget a replica on their own. After a reset, a sentinel needs some time to
     // rediscover the other servers.
     let advice = format!(

@@ -16,7 +16,7 @@ use crate::backend::redis::codec::reply;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Instant;
-use crate::node::{Code, CodedKind, NodeErrorKind, is_this_machine};
+use crate::node::{Code, Finding, NodeErrorKind, is_this_machine};
 use crate::protocol::safety::announced::{ReachedMaster, Recognition, Sighting};
 
 /// The bounds of the pause before an unconfirmed server is checked again. Sentinels read their
@@ -192,7 +192,7 @@ pub(super) async fn until_refuted(state: &NodeState) -> Failure {
 }
 
 /// The finding for a server that is in use, although these replies do not confirm it.
-pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<CodedKind> {
+pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<Finding> {
     let session = state.connectivity.now().session().cloned()?;
     let recognition = recognize_by(state, &session, replies);
 

@@ -18,7 +18,7 @@ use crate::backend::redis::codec::failure::refused_command;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
-use crate::node::{Code, CodedKind, FindingKind, LockDurations};
+use crate::node::{Code, Finding, LockDurations};
 
 const LAG_SETTING: &str = "min-replicas-max-lag";
 /// The safety margin. Redis counts the lag in whole seconds and checks it once a second, so a
@@ -39,10 +39,10 @@ pub(super) fn refusal() -> Failure {
 }
 
 /// Reports an isolated master as unable to grant locks, even if it has accepted the test write.
-pub(crate) fn report_isolation(state: &NodeState, findings: &mut [FindingKind]) {
+pub(crate) fn report_isolation(state: &NodeState, findings: &mut [Finding]) {
     for finding in findings {
-        if matches!(finding, FindingKind::LacksReplicas { .. }) {
-            *finding = FindingKind::RefusesWrites { reason: NO_REPLICAS.to_owned(), setting: None };
+        if finding.is(Code::MissingReplicas) {
+            *finding = Finding::refuses_writes(NO_REPLICAS);
 
             // A new client has not confirmed any grant yet, so this is how it finds out.
             state.failover.master().was_isolated = true;
@@ -85,7 +85,7 @@ pub(super) struct FailoverTiming<'a> {
 }
 
 impl FailoverTiming<'_> {
-    pub(super) fn check(&self, limit: &WriteLimit) -> Option<CodedKind> {
+    pub(super) fn check(&self, limit: &WriteLimit) -> Option<Finding> {
         match (limit, self.down_after) {
             (&WriteLimit::Off { replicas }, _) => Some(self.missing_limit(replicas)),
             (&WriteLimit::Lag(lag), Some(down_after)) => self.check_lag(lag, down_after),
@@ -100,7 +100,7 @@ impl FailoverTiming<'_> {
         }
     }
 
-    fn check_lag(&self, lag: Duration, down_after: Duration) -> Option<CodedKind> {
+    fn check_lag(&self, lag: Duration, down_after: Duration) -> Option<Finding> {
         if lag <= self.max_lag(down_after) {
             return None;
         }
@@ -115,7 +115,7 @@ impl FailoverTiming<'_> {
 
     /// The finding for a lag setting that cannot be read. Most servers keep the default, so it is a
     /// warning if the default would be unsafe.
-    fn unreadable_lag(&self, down_after: Duration) -> CodedKind {
+    fn unreadable_lag(&self, down_after: Duration) -> Finding {
         const HOW_TO_READ: &str = "check it by hand, or allow +config|get on Redis 7 or later";
 
         let max_lag = self.max_lag(down_after);
@@ -135,7 +135,7 @@ impl FailoverTiming<'_> {
         ))
     }
 
-    fn missing_limit(&self, replicas: usize) -> CodedKind {
+    fn missing_limit(&self, replicas: usize) -> Finding {
         // With a single replica, `min-replicas-to-write` would stop all locking whenever either
         // server is down.
         let first_step = if replicas < 2 { "run at least two replicas, and then " } else { "" };

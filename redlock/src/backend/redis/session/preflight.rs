@@ -4,6 +4,7 @@
 
 mod aof;
 mod check;
+mod findings;
 mod judge;
 mod memory;
 mod permissions;
@@ -28,7 +29,7 @@ use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
-use crate::node::{ClockReading, CodedKind, Examination, FindingKind};
+use crate::node::{ClockReading, Code, Examination, Finding};
 use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
@@ -155,10 +156,10 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
 
     let mut examination = judge::judge(&readings, &client);
     if let Some(field) = session.server.missing_id() {
-        examination.add(judge::without_id(field, &readings.info));
+        examination.findings.extend(judge::without_id(field, &readings.info));
     }
-    if client.trusts_aof && examination.findings.iter().any(|kind| matches!(kind, FindingKind::Durable)) {
-        examination.add(pending_quarantine(state, session).await?);
+    if client.trusts_aof && examination.findings.iter().any(|found| found.is(Code::Durable)) {
+        examination.findings.extend(pending_quarantine(state, session).await?);
     }
 
     examination.aof = Some(aof::setup(&readings, client.user));
@@ -190,7 +191,7 @@ pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'s
 
 /// Reports why `trustAof` does not trust a restarted server. This only works until the quarantine
 /// starts, because its new marker replaces the evidence.
-async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<CodedKind>, Failure> {
+async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<Finding>, Failure> {
     let Session { connection, server, marker, .. } = session;
     let Marker::Unmarked { earlier: Some(text), .. } = marker else { return Ok(None) };
     let has_restarted = text.process != server.run_id;

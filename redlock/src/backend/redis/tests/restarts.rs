@@ -6,7 +6,7 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::session::preflight;
 use crate::env::lock;
-use crate::node::{FindingKind, Incarnation, Mark, MarkRequest, Node, NodeErrorKind};
+use crate::node::{Detail, Incarnation, Mark, MarkRequest, Node, NodeErrorKind};
 
 const RESTART: (&str, &str) = ("run_id", "a2");
 const NEW_HISTORY: (&str, &str) = ("master_replid", "b2");
@@ -185,7 +185,12 @@ async fn examination_describes_the_present_process() {
     server.set(&[("maxmemory", ""), ("maxmemory_policy", "allkeys-lru")]);
     let examination = Arc::clone(&node).examine().await.unwrap();
     assert_eq!(examination.processes, [Incarnation::new(0xa1)]);
-    assert!(examination.findings.iter().any(|kind| matches!(kind, FindingKind::MayEvict { .. })));
+    assert!(
+        examination
+            .findings
+            .iter()
+            .any(|found| matches!(found.detail, Detail::Evicts { maxmemory: None, .. }))
+    );
     assert!(examination.clock.is_some());
 
     server.set(&[("role", "slave")]);

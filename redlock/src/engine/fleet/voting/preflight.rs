@@ -6,7 +6,6 @@ mod outlook;
 mod report;
 mod restart;
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::Ttl;
 use crate::node::{
-    Examination, Finding, FindingKind, Identity, LockDurations, MemoryStatus, Node, NodeError, NodeErrorKind,
+    Code, Examination, Finding, Identity, LockDurations, MemoryStatus, Node, NodeError, NodeErrorKind,
     NodeFuture, Severity,
 };
 use crate::protocol::{DriftFactor, Quorum};
@@ -160,8 +159,7 @@ pub(crate) async fn run_for_client(
         if let Ok((_, examination)) = &mut node.reply {
             // Add the warnings about expiring certificates. They only appear in reports for
             // operators, so that they cannot keep a strict client from starting.
-            let expiring = mem::take(&mut examination.expiring.findings);
-            examination.add(expiring);
+            examination.findings.append(&mut examination.expiring.findings);
         }
         if cost.effect == RestartEffect::Unusable {
             let detail = cost.reason.clone();
@@ -172,19 +170,19 @@ pub(crate) async fn run_for_client(
     // Remove the passed checks that `diagnose` has put in doubt. Do so only after `judge` has run,
     // because it derives fleet-wide findings from them.
     let mut findings = findings::judge(&examined, criteria);
-    findings.retain(|finding| !unproven.iter().any(|passed| is_same_check(passed, finding)));
+    findings.retain(|finding| !unproven.iter().any(|check| is_result_of(check, finding)));
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
 /// Runs the extra checks of a node's addresses and failover setup, and adds their findings to the
-/// node. Returns the good findings that the report should no longer claim, such as
-/// "independent master".
-async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
+/// node. Returns the passed checks that the report should no longer claim, such as
+/// "independent master", each with the node's address.
+async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<(Arc<str>, Code)> {
     let locks = criteria.lock_durations();
 
     let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
     if let Some(check) = examination.address_check.take() {
-        examination.add(check.run(locks).await);
+        examination.findings.extend(check.run(locks).await);
     }
 
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
@@ -192,20 +190,20 @@ async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
 
     // Withdraw the finding "independent master". Only nodes behind Sentinel get here, and a replica
     // can replace their master.
-    let mut unproven = vec![FindingKind::IndependentMaster];
+    let mut unproven = vec![Code::IndependentMaster];
     if !problems.is_empty() {
         // The permission check does not cover the commands used for failover protection. A denied
         // command may have caused this problem, so the report must not claim that all commands are
         // allowed.
-        unproven.push(FindingKind::Permitted);
+        unproven.push(Code::Permitted);
     }
 
-    examination.add(problems);
-    unproven.into_iter().map(|kind| Finding::new(Some(Arc::clone(&node.address)), kind)).collect()
+    examination.findings.extend(problems);
+    unproven.into_iter().map(|code| (Arc::clone(&node.address), code)).collect()
 }
 
-fn is_same_check(one: &Finding, other: &Finding) -> bool {
-    one.node == other.node && one.code() == other.code()
+fn is_result_of((node, code): &(Arc<str>, Code), finding: &Finding) -> bool {
+    finding.node.as_ref() == Some(node) && finding.is(*code)
 }
 
 /// Runs the preflight checks for a running client, and adds the known state of the nodes. Also

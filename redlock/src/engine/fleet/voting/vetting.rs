@@ -13,7 +13,7 @@ use crate::engine::fleet::start::only_costs_a_vote;
 use crate::engine::fleet::voting::preflight::{self, Criteria, OneLine, Report};
 use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver, Probed};
-use crate::node::{FindingKind, Identity, MemoryStatus, NodeError, NodeErrorKind};
+use crate::node::{Code, Identity, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::safety::membership::same_server;
 use crate::telemetry::events;
 use crate::telemetry::log::Route;
@@ -201,8 +201,10 @@ pub(crate) fn conclude(
 
     // Do not pass a server that did not reply, even though nothing bad was found.
     for finding in report.findings() {
-        if let FindingKind::Unreachable { error } = &finding.kind {
-            let away = NodeError::not_applied(&address.into(), NodeErrorKind::NotReady, error.detail.clone());
+        if finding.is(Code::Unreachable)
+            && let Some(error) = finding.error()
+        {
+            let away = NodeError::not_applied(&address.into(), NodeErrorKind::NotReady, error.detail);
             return CheckState::Away(away.with_cause(error.cause));
         }
     }

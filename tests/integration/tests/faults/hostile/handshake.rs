@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::executor::block_on;
 use futures::future::join_all;
 use redlock::backend::redis::RedisConfig;
-use redlock::node::{Examination, FindingKind, Node};
+use redlock::node::{Examination, Node};
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{eventually, patient, redis_config};
@@ -157,5 +157,5 @@ fn malformed_preflight_replies_become_findings_or_errors() {
 }
 
 fn has_unreadable(examination: &Examination) -> bool {
-    examination.findings.iter().any(|kind| matches!(kind, FindingKind::Unreadable { .. }))
+    examination.findings.iter().any(|found| found.code() == "unreadable-setting")
 }

@@ -29,7 +29,7 @@ fn a_look_alike_in_a_prefix_or_directory_is_a_warning() {
     ] {
         block_on(builder.clone().build()).unwrap();
         let report = block_on(async { builder.preflight(&builder.look().await.unwrap()).await }).unwrap();
-        assert!(report.findings().iter().any(|found| found.kind.to_string().contains(warning)), "{report}");
+        assert!(report.findings().iter().any(|found| found.text().contains(warning)), "{report}");
         let error = refused(builder.strict(true)).to_string();
         assert!(error.contains(warning), "{error}");
     }
@@ -206,5 +206,36 @@ fn a_prefix_that_is_too_long_is_refused() {
     ] {
         let error = refused(urls([url]).prefix("x".repeat(most + 1))).to_string();
         assert!(error.contains(&format!("has {} bytes; at most {most}", most + 1)), "{url}: {error}");
+    }
+}
+
+#[test]
+fn builder_prefix_that_differs_from_a_nodes_own_is_refused() {
+    let server = RedisServer::start().unwrap();
+    let config = RedisConfig::from_url(&server.admin_url()).unwrap();
+    let file = Config::from_toml_str(
+        &format!("[lock.redis]\naddrs = ['{}']", server.address()),
+        "etc.toml".as_ref(),
+    );
+
+    for (builder, own) in [
+        (patient().redis(config.clone()), "redlock"),
+        (patient().file(FileConfig::new(server.directory().join("locks"))), "redlock"),
+        (file.unwrap().into_builder().unwrap(), "due:lock"),
+    ] {
+        let error = refused(builder.prefix("billing"));
+        let BuildError::PrefixConflict { of_node, of_builder, .. } = &error else { panic!("{error}") };
+        assert_eq!([of_node, of_builder], [own, "billing"]);
+    }
+
+    // Each remedy in the error works.
+    for (builder, key) in [
+        (patient().redis(config.clone()), "redlock:invoice"),
+        (patient().redis(config.prefix("billing")).prefix("billing"), "billing:invoice"),
+    ] {
+        let locks = block_on(builder.init()).unwrap();
+        let guard = block_on(locks.lock("invoice").acquire()).unwrap();
+        assert!(server.command(&["GET", key]).unwrap().text().is_some(), "{key}");
+        block_on(guard.release()).unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! Restrictions of current etcd versions, shown on whichever version is installed.
 
-use redlock::preflight::{FindingKind, Severity};
+use redlock::preflight::Severity;
 
 use super::relay::{Answer, Relay};
 use super::*;
@@ -17,7 +17,7 @@ fn a_denied_status_only_hides_version_and_size() {
     let mut findings = block_on(Arc::clone(&node).examine()).unwrap().findings;
     findings.retain(|finding| finding.severity() > Severity::Note);
     assert!(
-        matches!(&findings[..], [FindingKind::Unreadable { what, .. }] if what[0] == "its version"),
+        matches!(&findings[..], [found] if found.code() == "unreadable-setting" && found.text().starts_with("its version")),
         "{findings:?}"
     );
     lock_once(&node, "a", 1);

@@ -2,8 +2,6 @@
 
 use std::fs::File;
 
-use redlock::node::FindingKind;
-
 use super::*;
 
 /// One way to lose the directory.
@@ -73,7 +71,7 @@ fn preflight_reports_how_long_the_directory_lasts() {
     let node = start(FileConfig::new(folder.path()), real_env().unwrap());
     let found = block_on(node.examine()).unwrap().findings;
     assert!(
-        matches!(found.as_slice(), [FindingKind::Other { advice: Some(_), .. }]),
+        matches!(found.as_slice(), [finding] if finding.advice().is_some()),
         "it is in memory: {found:?}"
     );
 }

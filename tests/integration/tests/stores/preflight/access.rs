@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::preflight::{FindingKind, Severity};
+use redlock::preflight::Severity;
 use redlock::testing::servers::{RedisFleet, RedisServer, Reply};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{Certificates, redis_config};
 
 use crate::preflight::{
-    build, builder, good_fleet, look_at, look_at_url, none, only, refused, unreadable, user,
+    all, build, builder, good_fleet, look_at, look_at_url, none, only, refused, unreadable, user,
 };
 
 /// A local address that preflight treats as remote.
@@ -35,7 +35,7 @@ fn unreadable_settings_are_unknown(redis: RedisKind) {
     let locks = block_on(builder(urls).strict(true).build()).unwrap();
     let report = block_on(locks.preflight());
     assert_eq!(report.worst(), Severity::Unknown, "{report}");
-    none(&report, |kind| matches!(kind, FindingKind::Durable));
+    none(&report, "durable");
     for node in locks.nodes() {
         let of_node =
             report.of(Severity::Unknown).filter(|found| found.node.as_deref() == Some(node.address()));
@@ -46,10 +46,7 @@ fn unreadable_settings_are_unknown(redis: RedisKind) {
         assert_eq!(text.contains("+config|get"), !cannot_tell, "{report}");
     }
     // The facts from INFO are still known.
-    assert_eq!(
-        report.of(Severity::Good).filter(|found| matches!(found.kind, FindingKind::NeverEvicts)).count(),
-        3
-    );
+    assert_eq!(all(&report, "never-evicts").len(), 3);
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
 }
 
@@ -70,13 +67,12 @@ fn preflight_and_locks_leave_nothing_in_the_acl_log(redis: RedisKind) {
 
 fn unneeded_password_warns_without_being_printed(redis: RedisKind) {
     let server = redis.options().start().unwrap();
-    let unused = |kind: &FindingKind| matches!(kind, FindingKind::UnusedPassword);
     let with_password = server.admin_url().replace("redis://", "redis://:s3cret@");
     let report = look_at_url(with_password.clone());
-    only(&report, Severity::Warning, unused);
+    only(&report, Severity::Warning, "unused-password");
     assert!(!report.to_string().contains("s3cret") && !format!("{report:?}").contains("s3cret"), "{report}");
     server.command(&["CONFIG", "SET", "requirepass", "s3cret"]).unwrap();
-    none(&look_at_url(with_password), unused);
+    none(&look_at_url(with_password), "unused-password");
 }
 
 #[test]
@@ -89,10 +85,10 @@ fn missing_command_makes_a_setting_unknown() {
     let report = look_at(&options.start().unwrap());
     let unread = unreadable(&report);
     let [config] = unread.as_slice() else { panic!("{report}") };
-    assert_eq!(config.0.join(" "), "appendfsync timeout", "{report}");
+    assert_eq!(config.0, "appendfsync, timeout", "{report}");
     assert!(config.1.contains("unknown command"), "{report}");
     // A script can still check its own permissions.
-    only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Permitted));
+    only(&report, Severity::Good, "permitted");
 }
 
 #[test]
@@ -101,10 +97,8 @@ fn read_permissions_leave_nothing_unknown() {
     let urls = urls(&fleet, |server| user(server, "locker", "pw", &["+config|get"]));
     let report = block_on(build(urls).preflight());
     assert_eq!(unreadable(&report), [], "{report}");
-    let good =
-        |wanted: fn(&FindingKind) -> bool| report.findings().iter().filter(|f| wanted(&f.kind)).count();
-    assert_eq!(good(|kind| matches!(kind, FindingKind::Durable)), 3);
-    assert_eq!(good(|kind| matches!(kind, FindingKind::Permitted)), 3);
+    assert_eq!(all(&report, "durable").len(), 3);
+    assert_eq!(all(&report, "permitted").len(), 3);
 }
 
 #[test]
@@ -121,8 +115,7 @@ fn each_missing_permission_is_named_and_fails_the_build() {
         let url = user(&server, "locker", "pw", &[change]);
         let (findings, text) = refused(builder([url]));
         let [finding] = findings.as_slice() else { panic!("{text}") };
-        let FindingKind::NotPermitted { user, missing } = &finding.kind else { panic!("{text}") };
-        assert_eq!((&**user, &missing[..]), ("locker", &[expected.to_owned()][..]), "{text}");
+        assert_eq!(finding.text(), format!("does not allow user locker: {expected}"));
         assert!(text.contains("ACL SETUSER"), "{text}");
     }
 }
@@ -131,9 +124,11 @@ fn each_missing_permission_is_named_and_fails_the_build() {
 fn keys_that_are_not_allowed_are_named() {
     let server = RedisServer::start().unwrap();
     let url = user(&server, "locker", "pw", &["resetkeys", "~redlock:*"]);
-    let (findings, text) = refused(builder([url]));
-    let FindingKind::NotPermitted { missing, .. } = &findings[0].kind else { panic!("{text}") };
-    assert_eq!(missing[..], ["SET on keys #redlock:aux:*", "GET on keys #redlock:aux:*"]);
+    let (findings, _) = refused(builder([url]));
+    assert_eq!(
+        findings[0].text(),
+        "does not allow user locker: SET on keys #redlock:aux:*, GET on keys #redlock:aux:*"
+    );
     // With another prefix, the lock keys are the denied ones.
     let url = user(&server, "locker", "pw", &[]);
     let (_, text) = refused(builder([url]).prefix("billing"));
@@ -143,15 +138,16 @@ fn keys_that_are_not_allowed_are_named() {
 #[test]
 fn missing_tls_or_password_warns_except_on_loopback() {
     let server = RedisServer::start().unwrap();
-    let exposed = |kind: &FindingKind| matches!(kind, FindingKind::PlainText | FindingKind::NoPassword);
-    none(&look_at(&server), exposed);
+    let local = look_at(&server);
+    none(&local, "plain-text");
+    none(&local, "no-login");
     let report = look_at_url(as_if_remote(&server.admin_url()));
-    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::PlainText));
-    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::NoPassword));
+    only(&report, Severity::Warning, "plain-text");
+    only(&report, Severity::Warning, "no-login");
 
     let guarded = RedisServer::options().arg("--requirepass", "pw").start().unwrap();
     let report = look_at_url(format!("redis://:pw@0.0.0.0:{}", guarded.port()));
-    none(&report, |kind| matches!(kind, FindingKind::NoPassword));
+    none(&report, "no-login");
 }
 
 #[test]
@@ -161,24 +157,23 @@ fn tls_gets_no_plain_text_warning() {
     let config = redis_config(&as_if_remote(&server.tls_url().unwrap()));
     let locks = block_on(builder([]).redis(config.tls(files.trusting())).build()).unwrap();
     let report = block_on(locks.preflight());
-    only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Encrypted));
-    none(&report, |kind| matches!(kind, FindingKind::PlainText));
+    only(&report, Severity::Good, "encrypted");
+    none(&report, "plain-text");
     // The server still needs no password.
-    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::NoPassword));
+    only(&report, Severity::Warning, "no-login");
 }
 
 #[test]
 fn open_default_user_is_detected_only_with_permission() {
     let server = RedisServer::start().unwrap();
-    let open = |kind: &FindingKind| matches!(kind, FindingKind::NoPassword);
     let may_ask = user(&server, "asker", "pw", &["+acl|getuser"]);
     let may_not = user(&server, "locker", "pw", &[]);
-    only(&look_at_url(as_if_remote(&may_ask)), Severity::Warning, open);
+    only(&look_at_url(as_if_remote(&may_ask)), Severity::Warning, "no-login");
     let report = look_at_url(as_if_remote(&may_not));
-    none(&report, open);
-    assert!(unreadable(&report).iter().any(|(what, _)| what[0].contains("default user")), "{report}");
+    none(&report, "no-login");
+    assert!(unreadable(&report).iter().any(|(what, _)| what.contains("default user")), "{report}");
     server.command(&["ACL", "SETUSER", "default", ">pw"]).unwrap();
-    none(&look_at_url(as_if_remote(&may_ask)), open);
+    none(&look_at_url(as_if_remote(&may_ask)), "no-login");
 }
 
 #[test]
@@ -188,5 +183,6 @@ fn denied_tracking_gets_a_note_about_waiter_order() {
         block_on(builder(vec![user(&server, "locker", "pw", &["-client|tracking"])]).build()).unwrap();
     let report = block_on(locks.preflight());
     assert!(report.to_string().contains("waiters poll and are not served in order"), "{report}");
-    none(&report, |kind| matches!(kind, FindingKind::Permitted | FindingKind::NotPermitted { .. }));
+    none(&report, "permitted");
+    none(&report, "not-permitted");
 }

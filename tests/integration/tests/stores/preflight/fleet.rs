@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use futures::executor::block_on;
 use redlock::backend::memory::MemoryNode;
-use redlock::node::{Effect, NodeErrorKind};
-use redlock::preflight::{FindingKind, Severity};
+use redlock::node::wrapper::NodeWrapper;
+use redlock::node::{Effect, Examination, Node, NodeErrorKind, NodeFuture};
+use redlock::preflight::{Finding, Severity};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::real_env;
 use redlock::testing::servers::RedisServer;
@@ -13,7 +14,7 @@ use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{BuildError, Locks};
 use redlock_testkit::support::{NODE_TIMEOUT, patient};
 
-use crate::preflight::{build, builder, good_fleet, look_at, none, only, set};
+use crate::preflight::{all, build, builder, good_fleet, look_at, none, only, refused, set};
 
 #[test]
 fn healthy_servers_pass_strict_mode() {
@@ -21,11 +22,10 @@ fn healthy_servers_pass_strict_mode() {
     let locks = block_on(builder(fleet.admin_urls()).strict(true).build()).unwrap();
     let report = block_on(locks.preflight());
     assert_eq!(report.worst(), Severity::Note, "{report}");
-    let same_host = only(&report, Severity::Note, |kind| matches!(kind, FindingKind::SameHostLocal { .. }));
+    let same_host = only(&report, Severity::Note, "same-host");
     assert_eq!(same_host.node, None);
-    for wanted in ["ClockAgrees", "Prompt"] {
-        let found = report.of(Severity::Good).filter(|found| format!("{:?}", found.kind).starts_with(wanted));
-        assert_eq!(found.count(), 3, "{wanted} in\n{report}");
+    for wanted in ["clock-agrees", "fast-replies"] {
+        assert_eq!(all(&report, wanted).len(), 3, "{wanted} in\n{report}");
     }
 }
 
@@ -33,8 +33,9 @@ fn healthy_servers_pass_strict_mode() {
 fn correlated_or_differing_nodes_are_reported() {
     // One clock has nothing to be compared with.
     let report = look_at(&RedisServer::start().unwrap());
-    only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::SingleNode));
-    none(&report, |kind| matches!(kind, FindingKind::ClockAgrees { .. } | FindingKind::EvenNodes { .. }));
+    only(&report, Severity::Warning, "single-server");
+    none(&report, "clock-agrees");
+    none(&report, "even-count");
 
     let fleet = good_fleet(4);
     set(fleet.server(3), "maxmemory-policy", "volatile-ttl");
@@ -43,12 +44,15 @@ fn correlated_or_differing_nodes_are_reported() {
         *url = url.replace("127.0.0.1", "0.0.0.0");
     }
     let report = block_on(build(urls).preflight());
-    let even = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::EvenNodes { nodes: 4 }));
+    let even = only(&report, Severity::Warning, "even-count");
     assert!(even.to_string().contains("no more failures than 3"), "{even}");
-    let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::SameHost { .. }));
-    let FindingKind::SameHost { host, nodes } = finding.kind else { panic!("{finding}") };
-    assert_eq!((&*host, nodes.len()), ("0.0.0.0", 2));
-    let differ = only(&report, Severity::Note, |kind| matches!(kind, FindingKind::PoliciesDiffer { .. }));
+    let [first, second] = [0, 1].map(|node| fleet.server(node).port());
+    let same_host =
+        report.of(Severity::Warning).filter(|found| found.code() == "same-host").map(Finding::text);
+    let expected =
+        format!("0.0.0.0:{first} and 0.0.0.0:{second} run on one machine (0.0.0.0), and fail together");
+    assert_eq!(same_host.collect::<Vec<_>>(), [expected]);
+    let differ = only(&report, Severity::Note, "policies-differ");
     assert_eq!(differ.node, None);
     assert!(
         differ.to_string().contains(&format!("{} has volatile-ttl", fleet.server(3).address())),
@@ -94,17 +98,17 @@ fn dead_minority_warns_and_dead_majority_fails() {
     let locks = block_on(builder(fleet.admin_urls()).node_timeout(NODE_TIMEOUT).init()).unwrap();
     fleet.server(1).pause().unwrap();
     let report = block_on(locks.preflight());
-    let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
+    let finding = only(&report, Severity::Warning, "unreachable");
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(1).address()));
     // The server has replied before, so the finding must not suggest a protocol mismatch.
     assert!(finding.to_string().contains("no reply") && !finding.to_string().contains("TLS"), "{finding}");
-    none(&report, |kind| matches!(kind, FindingKind::NoQuorum { .. }));
+    none(&report, "no-quorum");
 
     fleet.server(2).kill();
     let report = block_on(locks.preflight());
-    only(&report, Severity::Error, |kind| matches!(kind, FindingKind::NoQuorum { usable: 1, needed: 2 }));
-    let down = report.findings().iter().filter(|found| matches!(found.kind, FindingKind::Unreachable { .. }));
-    assert_eq!(down.count(), 2, "{report}");
+    let no_quorum = only(&report, Severity::Error, "no-quorum");
+    assert_eq!(no_quorum.text(), "no quorum: 2 of the nodes must grant, but only 1 can be used");
+    assert_eq!(all(&report, "unreachable").len(), 2, "{report}");
     assert!(report.to_string().contains(&fleet.server(2).address()), "{report}");
 
     fleet.server(1).kill();
@@ -132,11 +136,37 @@ fn failed_inspection_warns_with_its_reason() {
     node.set_for(Op::Examine, Fault::fail(NodeErrorKind::NotReady, Effect::None));
     let locks = block_on(patient().node(node).build()).unwrap();
     let report = block_on(locks.preflight());
-    let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
+    let finding = only(&report, Severity::Warning, "unreachable");
     assert_eq!(
         finding.to_string(),
         "memory: a fault was asked for -> start it, or check its address and the network"
     );
+}
+
+#[test]
+fn allow_eviction_accepts_the_error_of_a_custom_store() {
+    #[derive(Debug)]
+    struct Cache(Arc<dyn Node>);
+
+    impl NodeWrapper for Cache {
+        fn inner(&self) -> &Arc<dyn Node> {
+            &self.0
+        }
+
+        fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
+            let finding =
+                Finding::new("eviction", Severity::Error, "drops old rows").with_advice("keep them");
+            Box::pin(async { Ok(Examination::new(vec![finding])) })
+        }
+    }
+
+    let builder = patient().node(Arc::new(Cache(MemoryNode::new("cache", real_env().unwrap()))));
+    let (_, text) = refused(builder.clone());
+    assert_eq!(text, "preflight: cache: drops old rows -> keep them");
+
+    let locks = block_on(builder.allow_eviction(true).build()).unwrap();
+    let warning = only(&block_on(locks.preflight()), Severity::Warning, "eviction");
+    assert_eq!(warning.to_string(), "cache: drops old rows -> keep them");
 }
 
 #[test]
@@ -148,7 +178,7 @@ fn hung_inspection_times_out() {
     let builder = Locks::builder().env(sim.client(Default::default())).node(node);
     let locks = sim.block_on(builder.build()).unwrap();
     let report = sim.block_on(locks.preflight());
-    let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
+    let finding = only(&report, Severity::Warning, "unreachable");
     assert!(finding.to_string().contains("no reply within 3.0s"), "{finding}");
     assert_eq!(sim.now().saturating_since(started).as_secs(), 6, "3 s each");
 }

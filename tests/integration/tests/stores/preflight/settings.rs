@@ -5,63 +5,52 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::node::NodeErrorKind;
-use redlock::preflight::{FindingKind, Persistence, Severity};
+use redlock::preflight::Severity;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::markdown;
 use redlock_testkit::support::eventually;
 
 use crate::preflight::{build, builder, good_fleet, look_at, none, only, refused, set, unreadable, user};
 
-/// The settings to apply, and the one finding of its kind that they cause.
-type Case<'a> = (&'a [(&'a str, &'a str)], Severity, &'a dyn Fn(&FindingKind) -> bool);
+/// The settings to apply, and the severity, code and a part of the text of the finding that they
+/// cause.
+type Case<'a> = (&'a [(&'a str, &'a str)], Severity, &'a str, &'a str);
 
 #[test]
 fn each_setting_has_its_finding() {
-    use FindingKind::{
-        ClientsNearlyFull, ClosesIdle, Durable, Evicts, ForgetsOnRestart, MemoryNearlyFull, NeverEvicts,
-    };
     use Severity::{Good, Note, Warning};
-
-    let forgets = |kind: &FindingKind, expected: Persistence| match kind {
-        ForgetsOnRestart { persistence } => *persistence == expected,
-        _ => false,
-    };
-    let logs = |fsync: &str| Persistence::AppendOnly { fsync: fsync.to_owned() };
+    const FORGETS: &str = "restart-loses-locks";
 
     let server = RedisServer::start().unwrap();
     let locks = build([server.admin_url()]);
 
     // Settings carry over to later cases. The last case blocks new connections.
     let cases: [Case<'_>; 13] = [
-        (&[], Good, &|kind| matches!(kind, FindingKind::IndependentMaster)),
-        (&[], Good, &|kind| matches!(kind, FindingKind::Version { version } if version.contains('.'))),
-        (&[], Warning, &|kind| forgets(kind, Persistence::Nothing)),
-        (&[("save", "3600 1 300 100")], Warning, &|kind| forgets(kind, Persistence::Snapshots)),
-        (&[("appendonly", "yes")], Warning, &|kind| forgets(kind, logs("everysec"))),
-        (&[("appendfsync", "no")], Warning, &|kind| forgets(kind, logs("no"))),
-        (&[("appendfsync", "always")], Good, &|kind| matches!(kind, Durable)),
-        (&[("no-appendfsync-on-rewrite", "yes")], Warning, &|kind| {
-            forgets(kind, logs("always, no-appendfsync-on-rewrite yes"))
-        }),
-        (&[("maxmemory", "100mb")], Good, &|kind| matches!(kind, NeverEvicts)),
-        (
-            &[("maxmemory", "1mb")],
-            Warning,
-            &|kind| matches!(kind, MemoryNearlyFull { used, maxmemory } if used > maxmemory),
-        ),
-        (&[("maxmemory", "0"), ("maxmemory-policy", "allkeys-lru")], Warning, &|kind| {
-            matches!(kind, Evicts { maxmemory: 0, .. })
-        }),
-        (&[("timeout", "300")], Note, &|kind| matches!(kind, ClosesIdle { after } if after.as_secs() == 300)),
-        (&[("maxclients", "1")], Warning, &|kind| matches!(kind, ClientsNearlyFull { .. })),
+        (&[], Good, "independent-master", "independent master"),
+        (&[], Good, "version", "."),
+        (&[], Warning, FORGETS, "it keeps nothing on disk"),
+        (&[("save", "3600 1 300 100")], Warning, FORGETS, "it keeps only snapshots"),
+        (&[("appendonly", "yes")], Warning, FORGETS, "(appendfsync everysec)"),
+        (&[("appendfsync", "no")], Warning, FORGETS, "(appendfsync no)"),
+        (&[("appendfsync", "always")], Good, "durable", "writes to disk"),
+        (&[("no-appendfsync-on-rewrite", "yes")], Warning, FORGETS, "always, no-appendfsync-on-rewrite yes"),
+        (&[("maxmemory", "100mb")], Good, "never-evicts", "evicts nothing"),
+        (&[("maxmemory", "1mb")], Warning, "memory-nearly-full", "MiB of 1.0 MiB"),
+        (&[("maxmemory", "0"), ("maxmemory-policy", "allkeys-lru")], Warning, "eviction", "maxmemory 0"),
+        (&[("timeout", "300")], Note, "closes-idle", "after 300s"),
+        (&[("maxclients", "1")], Warning, "connections-nearly-full", "of 1 connections"),
     ];
 
-    none(&block_on(locks.preflight()), |kind| {
-        matches!(kind, Durable | MemoryNearlyFull { .. } | ClientsNearlyFull { .. } | ClosesIdle { .. })
-    });
-    for (settings, severity, wanted) in cases {
+    let before = block_on(locks.preflight());
+    for code in ["durable", "memory-nearly-full", "connections-nearly-full", "closes-idle"] {
+        none(&before, code);
+    }
+
+    for (settings, severity, code, text) in cases {
         settings.iter().for_each(|(name, value)| set(&server, name, value));
-        only(&block_on(locks.preflight()), severity, wanted);
+        let finding = only(&block_on(locks.preflight()), severity, code);
+        assert!(finding.text().contains(text), "{finding}");
+        assert_eq!(finding.error().is_some(), code == "memory-nearly-full", "{finding}");
     }
 }
 
@@ -80,7 +69,7 @@ fn a_server_that_evicts_is_refused_whatever_its_policy() {
             let [finding] = &findings[..] else { panic!("{text}") };
             assert_eq!(finding.node.as_deref(), Some(&*server.address()));
             assert!(
-                matches!(&finding.kind, FindingKind::Evicts { policy: found, maxmemory: 104_857_600 } if *found == policy),
+                finding.text().ends_with(&format!("(maxmemory-policy {policy}, maxmemory 100.0 MiB)")),
                 "{text}"
             );
             assert!(text.contains(&server.address()) && text.contains(&policy), "{text}");
@@ -111,7 +100,6 @@ fn failed_snapshot_blocks_locks_and_warns() {
     let server = RedisServer::start().unwrap();
     let locks = build([server.admin_url()]);
     let reader = user(&server, "reader", "pw", &[]);
-    let disk_fails = |kind: &FindingKind| matches!(kind, FindingKind::DiskFails { file: "snapshot" });
     fs::remove_dir_all(server.directory()).unwrap();
     let _ = server.command(&["BGSAVE"]);
     eventually("the snapshot has failed", || {
@@ -120,24 +108,22 @@ fn failed_snapshot_blocks_locks_and_warns() {
     });
     // The server stops writes only if snapshots are configured.
     assert!(block_on(locks.lock("a").try_acquire()).is_ok());
-    none(&block_on(locks.preflight()), disk_fails);
+    none(&block_on(locks.preflight()), "disk-fails");
 
     set(&server, "save", "3600 1");
-    only(&block_on(locks.preflight()), Severity::Warning, disk_fails);
+    let finding = only(&block_on(locks.preflight()), Severity::Warning, "disk-fails");
+    assert!(finding.text().contains("its snapshot"), "{finding}");
     assert!(block_on(locks.lock("b").try_acquire()).is_err());
 
     set(&server, "stop-writes-on-bgsave-error", "no");
-    none(&block_on(locks.preflight()), disk_fails);
+    none(&block_on(locks.preflight()), "disk-fails");
     assert!(block_on(locks.lock("b").try_acquire()).is_ok());
 
     // Preflight does not claim that writes stop if it cannot read that setting.
     let report = block_on(build([reader]).preflight());
-    none(&report, disk_fails);
+    none(&report, "disk-fails");
     let unread = unreadable(&report);
-    assert!(
-        unread.iter().flat_map(|(what, _)| what).any(|what| what.contains("snapshot failed")),
-        "{report}"
-    );
+    assert!(unread.iter().any(|(what, _)| what.contains("snapshot failed")), "{report}");
 }
 
 #[test]
@@ -147,31 +133,25 @@ fn server_that_is_no_independent_master_is_reported() {
     let locks = build(fleet.admin_urls());
     fleet.server(2).command(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).unwrap();
     // The next preflight detects a node that became a replica after the build.
-    let unusable = |kind: &FindingKind| matches!(kind, FindingKind::Unusable { .. });
-    let finding = only(&block_on(locks.preflight()), Severity::Error, unusable);
+    let finding = only(&block_on(locks.preflight()), Severity::Error, "unusable");
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(2).address()));
     // A build goes on without it, and its report names the master.
-    let finding = only(&block_on(build(fleet.admin_urls()).preflight()), Severity::Error, unusable);
+    let finding = only(&block_on(build(fleet.admin_urls()).preflight()), Severity::Error, "unusable");
     let text = finding.to_string();
-    let FindingKind::Unusable { error } = &finding.kind else { panic!("{text}") };
-    assert_eq!(error.kind, NodeErrorKind::ReadOnly);
+    assert_eq!(finding.error().unwrap().kind, NodeErrorKind::ReadOnly);
     assert!(text.contains(&format!("replica of {}", master.address())), "{text}");
 
     eventually("the replica is connected", || {
         let info = master.command(&["INFO", "replication"]).unwrap();
         info.text().unwrap().contains("connected_slaves:1")
     });
-    let has_replicas = |kind: &FindingKind| matches!(kind, FindingKind::HasReplicas { count: 1 });
-    let finding = only(&look_at(master), Severity::Warning, has_replicas);
-    assert!(finding.to_string().contains("promoted"), "{finding}");
+    let finding = only(&look_at(master), Severity::Warning, "has-replicas");
+    assert!(finding.to_string().contains("has a replica"), "{finding}");
 
     let member = RedisServer::options().persistent().arg("--cluster-enabled", "yes").start().unwrap();
     let (findings, text) =
         refused(builder([master.admin_url(), fleet.server(1).admin_url(), member.admin_url()]));
-    assert!(
-        matches!(&findings[..], [finding] if matches!(finding.kind, FindingKind::ClusterMember)),
-        "{text}"
-    );
+    assert!(matches!(&findings[..], [finding] if finding.code() == "cluster-member"), "{text}");
     assert!(text.contains("cluster-enabled no"), "{text}");
 }
 
@@ -185,25 +165,24 @@ fn later_clients_find_a_changed_setting() {
     set(&server, "maxmemory", "100mb");
     set(&server, "maxmemory-policy", "allkeys-lru");
     let report = block_on(client.preflight(&nodes)).unwrap();
-    let evicts = only(&report, Severity::Error, |kind| matches!(kind, FindingKind::Evicts { .. }));
+    let evicts = only(&report, Severity::Error, "eviction");
     assert!(refused(client).0.iter().any(|found| found.to_string() == evicts.to_string()));
 }
 
 #[test]
 fn writable_replica_is_reported_only_without_the_restart_guard() {
-    let is_about_it = |kind: &FindingKind| kind.to_string().contains("replica-read-only");
     let server = RedisServer::start().unwrap();
     let unguarded = build([server.admin_url()]);
-    none(&block_on(unguarded.preflight()), is_about_it);
+    none(&block_on(unguarded.preflight()), "writable-replica");
 
     set(&server, "replica-read-only", "no");
-    let finding = only(&block_on(unguarded.preflight()), Severity::Warning, is_about_it);
+    let finding = only(&block_on(unguarded.preflight()), Severity::Warning, "writable-replica");
     let guarded = builder([server.admin_url()]).restart_guard(true).max_ttl(Duration::from_secs(60));
-    none(&block_on(block_on(guarded.init()).unwrap().preflight()), is_about_it);
+    none(&block_on(block_on(guarded.init()).unwrap().preflight()), "writable-replica");
 
     // With the advised setting, the server stops granting as soon as it is demoted.
     let advice = finding.advice().unwrap();
-    let (name, value) = markdown::code(&advice).next().unwrap().split_once(' ').unwrap();
+    let (name, value) = markdown::code(advice).next().unwrap().split_once(' ').unwrap();
     set(&server, name, value);
     let successor = RedisServer::start().unwrap();
     server.command(&["REPLICAOF", "127.0.0.1", &successor.port().to_string()]).unwrap();

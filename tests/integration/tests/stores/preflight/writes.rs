@@ -1,7 +1,7 @@
 //! Servers that refuse every write, and so every lock.
 
 use futures::executor::block_on;
-use redlock::preflight::{FindingKind, Severity};
+use redlock::preflight::Severity;
 use redlock::testing::servers::RedisFleet;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -13,10 +13,6 @@ on_every_redis!(
     a_full_memory_is_an_error_and_refuses_no_build,
 );
 
-fn refuses_writes(kind: &FindingKind) -> bool {
-    matches!(kind, FindingKind::RefusesWrites { .. })
-}
-
 /// This works even without the permission to read the configuration.
 fn missing_replicas_fail_with_the_name_of_the_setting(redis: RedisKind) {
     let fleet = RedisFleet::start_with(3, &redis.options().persistent()).unwrap();
@@ -25,12 +21,11 @@ fn missing_replicas_fail_with_the_name_of_the_setting(redis: RedisKind) {
     // The others are a quorum.
     let report = block_on(build(urls()).preflight());
     if redis == RedisKind::Redis6_2 {
-        let lacks = |kind: &FindingKind| matches!(kind, FindingKind::LacksReplicas { .. });
-        let finding = only(&report, Severity::Warning, lacks);
+        let finding = only(&report, Severity::Warning, "missing-replicas");
         assert!(finding.to_string().contains("min-replicas-to-write"), "{finding}");
         return;
     }
-    let finding = only(&report, Severity::Error, refuses_writes);
+    let finding = only(&report, Severity::Error, "refuses-writes");
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(0).address()));
     assert!(finding.to_string().contains("set min-replicas-to-write to 0"), "{finding}");
     refused(builder(urls()).strict(true));
@@ -43,10 +38,10 @@ fn missing_replicas_fail_with_the_name_of_the_setting(redis: RedisKind) {
 
 fn a_full_memory_is_an_error_and_refuses_no_build(redis: RedisKind) {
     let server = redis.options().start().unwrap();
-    none(&block_on(build([server.url()]).preflight()), refuses_writes);
+    none(&block_on(build([server.url()]).preflight()), "refuses-writes");
     set(&server, "maxmemory", "1");
     let report = block_on(build([server.url()]).preflight());
-    let finding = only(&report, Severity::Error, refuses_writes);
+    let finding = only(&report, Severity::Error, "refuses-writes");
     assert!(finding.to_string().contains("OOM"), "{finding}");
     assert!(report.readiness().to_string().contains("memory is full"), "{}", report.readiness());
 }

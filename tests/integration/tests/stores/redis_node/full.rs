@@ -2,7 +2,6 @@
 
 use redlock::FencingToken;
 use redlock::node::{Effect, MemoryStatus, NodeErrorKind, Raise};
-use redlock::preflight::FindingKind;
 use redlock_testkit::asking::{RETENTION, counter, extension, fenced};
 use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::on_every_redis;
@@ -88,7 +87,7 @@ fn refused_script_load_is_reported(redis: RedisKind) {
         "{error}"
     );
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
-    assert!(found.iter().any(|kind| matches!(kind, FindingKind::RefusesWrites { .. })), "{found:?}");
+    assert!(found.iter().any(|found| found.code() == "refuses-writes"), "{found:?}");
     // The node grants as soon as memory is available.
     server.command(&["CONFIG", "SET", "maxmemory", "0"]).unwrap();
     server.command(&["ACL", "SETUSER", "locker", "+script|load"]).unwrap();

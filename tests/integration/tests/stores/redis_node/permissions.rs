@@ -4,7 +4,6 @@ use std::path::Path;
 
 use redlock::FencingToken;
 use redlock::node::{MemoryStatus, NodeErrorKind};
-use redlock::preflight::FindingKind;
 use redlock_testkit::asking::{extension, fenced, raising};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -62,11 +61,12 @@ fn use_everything(node: &Arc<RedisNode>) -> Result<(), NodeError> {
 fn missing(node: &Arc<RedisNode>) -> Result<Vec<String>, NodeError> {
     block_on(Arc::clone(node).probe())?;
     let found = block_on(Arc::clone(node).examine())?.findings;
-    let missing = found.into_iter().find_map(|kind| match kind {
-        FindingKind::NotPermitted { missing, .. } => Some(missing),
-        _ => None,
-    });
-    Ok(missing.unwrap_or_default())
+    let Some(finding) = found.iter().find(|finding| finding.code() == "not-permitted") else {
+        return Ok(Vec::new());
+    };
+
+    let (_user, missing) = finding.text().split_once(": ").unwrap();
+    Ok(missing.split(", ").map(str::to_owned).collect())
 }
 
 /// Preflight's name for a permission.

@@ -27,7 +27,7 @@ fn lag_finding(client: &LocksBuilder) -> Option<Finding> {
 fn advised_steps(client: &LocksBuilder) -> Vec<String> {
     let finding = lag_finding(client).unwrap();
     assert_eq!(finding.severity(), Severity::Warning, "{finding}");
-    markdown::code(&finding.advice().unwrap()).map(str::to_owned).collect()
+    markdown::code(finding.advice().unwrap()).map(str::to_owned).collect()
 }
 
 fn apply(group: &RedisSentinels, step: &str) {

@@ -1,7 +1,7 @@
 //! Digest authentication, TLS, and the errors for denied access.
 
 use redlock::backend::zookeeper::ZooKeeperConfigError;
-use redlock::node::{FindingKind, NodeErrorKind};
+use redlock::node::NodeErrorKind;
 use redlock::testing::servers::{RedisServer, free_port};
 use redlock_testkit::support::{Certificates, patient};
 
@@ -56,7 +56,7 @@ fn acl_and_mutual_tls_work_and_explain_failures() {
     counter(acquire(&node, "a", 1, 40_000));
     assert!(ensemble.data("/some/where/redlock/a/lock").unwrap().is_some());
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
-    assert!(found.iter().any(|finding| matches!(finding, FindingKind::Encrypted)), "{found:?}");
+    assert!(found.iter().any(|finding| finding.code() == "encrypted"), "{found:?}");
 
     let stopped = format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap());
     let builder = patient().nodes([format!("zookeepers://127.0.0.1:{port},{stopped}")]).tls(files.mutual());
@@ -78,10 +78,11 @@ fn acl_and_mutual_tls_work_and_explain_failures() {
     let wrong = ZooKeeperConfig::new([&member]).unwrap().ca_file(files.path("ca.crt"));
     assert_eq!(probe(wrong.connect_timeout(CONNECT_TIMEOUT)).unwrap_err().kind, NodeErrorKind::Tls);
     let wrong = ZooKeeperConfig::new([format!("127.0.0.1:{port}")]).unwrap().connect_timeout(CONNECT_TIMEOUT);
-    let error = probe(wrong).unwrap_err();
-    assert_eq!(error.kind, NodeErrorKind::NotReady);
-    let advice = FindingKind::Unreachable { error }.advice().unwrap();
-    assert!(advice.contains("zookeepers://"), "{advice}");
+    let builder = patient().zookeeper(wrong);
+    let report = block_on(builder.preflight(&block_on(builder.look()).unwrap())).unwrap();
+    let finding = report.findings().iter().find(|found| found.code() == "unreachable").unwrap();
+    assert_eq!(finding.error().unwrap().kind, NodeErrorKind::NotReady);
+    assert!(finding.advice().unwrap().contains("zookeepers://"), "{finding}");
 
     let nobody = free_port("127.0.0.1").unwrap();
     let error = probe(ZooKeeperConfig::new([format!("127.0.0.1:{nobody}")]).unwrap()).unwrap_err();

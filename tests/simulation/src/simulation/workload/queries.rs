@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::node::{FindingKind, Inspection};
+use redlock::node::Inspection;
 use redlock::{
     BuildError, Disconnected, DriftFactor, Leader, LeaderError, ListError, LockName, LockView, Observation,
     Obstacle, Readiness, Ttl,
@@ -84,16 +84,16 @@ impl Process {
         let drift = DriftFactor::new(profile.drift_factor).expect("a valid factor");
         let whole_allowance = drift.allowance(Ttl::new(profile.usual_ttl).expect("a valid TTL"));
 
+        let strict_limit = format!("the nodes' median; {whole_allowance:.1?} are allowed");
+
         for finding in report.findings() {
-            match finding.kind {
+            match finding.code() {
                 // This is the limit of strict mode, which ignores the client's own drift and begins
                 // no warning.
-                FindingKind::ClockOff { allowance, .. } if allowance == whole_allowance => {}
-                FindingKind::ClockOff { .. } if are_clocks_right => {
-                    ledger.violate("true warnings", finding.to_string())
-                }
-                FindingKind::ClockOff { .. } => ledger.count("a wrong clock is reported"),
-                FindingKind::ClockAgrees { .. } => ledger.count("a clock passes its check"),
+                "clock-offset" if finding.text().contains(&strict_limit) => {}
+                "clock-offset" if are_clocks_right => ledger.violate("true warnings", finding.to_string()),
+                "clock-offset" => ledger.count("a wrong clock is reported"),
+                "clock-agrees" => ledger.count("a clock passes its check"),
                 _ => {}
             }
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use redlock::backend::memory::MemoryNode;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    AcquireRequest, Examination, FindingKind, MemoryStatus, Node, NodeFuture, RaiseRequest, Reply,
+    AcquireRequest, Examination, Finding, MemoryStatus, Node, NodeFuture, RaiseRequest, Reply, Severity,
 };
 use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::{Locks, LocksBuilder};
@@ -104,7 +104,7 @@ impl NodeWrapper for Server {
         Box::pin(async move {
             Arc::clone(self.inner()).examine().await?;
             self.is_disconnected.set(self.will_disconnect.is_on());
-            let evicts = FindingKind::Evicts { policy: "volatile-lru".to_owned(), maxmemory: 1 << 22 };
+            let evicts = Finding::new("eviction", Severity::Error, "evicts locks when its memory is full");
             Ok(Examination::new(Vec::from_iter(self.evicts.is_on().then_some(evicts))))
         })
     }

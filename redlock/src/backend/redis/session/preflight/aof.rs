@@ -3,7 +3,7 @@
 use super::Readings;
 use crate::backend::redis::codec::server_info::{field, is_at_least, version};
 use crate::backend::redis::session::aof::{REPAIR_LIMIT, dropped_commands, ignores_failed_sync};
-use crate::node::{AofDefect, AofSetup, Code, CodedKind, SettingsAccess};
+use crate::node::{AofDefect, AofSetup, Code, Finding, SettingsAccess};
 use crate::protocol::safety::aof::AofVerdict;
 
 /// Lists everything that keeps `trustAof` from trusting this server.
@@ -87,7 +87,7 @@ pub(super) fn defects(readings: &Readings) -> Vec<AofDefect> {
 }
 
 /// The finding that explains why a restarted server is quarantined despite `trustAof`.
-pub(super) fn distrust(verdict: AofVerdict) -> Option<CodedKind> {
+pub(super) fn distrust(verdict: AofVerdict) -> Option<Finding> {
     let cause = match verdict {
         AofVerdict::Trusted => return None,
         AofVerdict::NotDurable => {

@@ -6,16 +6,14 @@
 use std::time::Duration;
 
 use super::memory::Memory;
-use super::{Readings, aof};
+use super::{Readings, aof, findings};
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::{IO_THREADS, REPAIR_LIMIT, dropped_commands};
 use crate::compact::sort_few;
 use crate::id::Readable;
 use crate::node::{
-    Cause, Code, CodedKind, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity,
-    is_this_machine,
+    Cause, Code, Examination, Finding, Forecast, Level, NodeErrorKind, Severity, is_this_machine,
 };
 
 /// Why a value could not be read.
@@ -124,14 +122,14 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Examination {
     }
     judgement.unreadable();
 
-    Examination { forecasts: judgement.forecasts, ..Examination::of(judgement.found) }
+    Examination { forecasts: judgement.forecasts, ..Examination::new(judgement.found) }
 }
 
 /// The findings for a server that lacks an id. Such a server is usually a managed cache.
-pub(super) fn without_id(field: &'static str, info: &str) -> Vec<CodedKind> {
-    let mut findings = vec![FindingKind::Unidentified { field }.into()];
+pub(super) fn without_id(field: &'static str, info: &str) -> Vec<Finding> {
+    let mut found = vec![findings::unidentified(field)];
     if eviction_policy(info).is_none() {
-        findings.push(
+        found.push(
             Code::Eviction
                 .warning(
                     "does not report its eviction policy; by default, most providers can evict held locks",
@@ -139,13 +137,13 @@ pub(super) fn without_id(field: &'static str, info: &str) -> Vec<CodedKind> {
                 .with_advice("turn eviction off in the provider's settings"),
         );
     }
-    findings
+    found
 }
 
 struct Judgement<'a> {
     readings: &'a Readings,
     client: &'a Client<'a>,
-    found: Vec<CodedKind>,
+    found: Vec<Finding>,
     forecasts: Vec<Forecast>,
     /// The unknown settings, with the reasons.
     unread: Vec<(String, Unread)>,
@@ -155,20 +153,20 @@ impl Judgement<'_> {
     /// Checks the server's version and topology.
     fn topology(&mut self) {
         if let Some(version) = version(&self.readings.info) {
-            self.add(FindingKind::Version { version: version.to_owned() });
+            self.add(Finding::version(version));
         }
         match field(&self.readings.info, "cluster_enabled") {
-            Some("0") => self.add(FindingKind::IndependentMaster),
-            Some(_) => self.add(FindingKind::ClusterMember),
+            Some("0") => self.add(Code::IndependentMaster.good("independent master")),
+            Some(_) => self.add(findings::cluster_member()),
             None => self.not_in_info("cluster_enabled"),
         }
         match self.number("connected_slaves") {
             Some(0) => {}
-            Some(count) => self.add(FindingKind::HasReplicas { count }),
+            Some(count) => self.add(findings::has_replicas(count)),
             None => self.not_in_info("connected_slaves"),
         }
         if field(&self.readings.info, "loading") == Some("1") {
-            self.add(FindingKind::Loading);
+            self.add(findings::loading());
         }
     }
 
@@ -177,15 +175,16 @@ impl Judgement<'_> {
         if let Some(refusal) = &self.readings.refusal
             && refuses_all_writes(refusal)
         {
-            let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
-            self.add(FindingKind::RefusesWrites { reason: refusal.detail.clone(), setting });
-            return;
+            return self.add(match refusal.cause {
+                Cause::NoReplicas => findings::refuses_without_replicas(&refusal.detail),
+                _ => Finding::refuses_writes(&refusal.detail),
+            });
         }
 
         // INFO only has this field while `min-replicas-to-write` is enabled. Early Redis 6 releases
         // let scripts write regardless, so the test write may have succeeded.
         if self.number("min_slaves_good_slaves") == Some(0) {
-            self.add(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
+            self.add(findings::lacks_replicas());
         }
     }
 
@@ -193,21 +192,18 @@ impl Judgement<'_> {
         let Some(policy) = eviction_policy(&self.readings.info) else {
             return self.not_in_info("maxmemory_policy");
         };
-        let maxmemory = self.number("maxmemory");
-        match (policy, maxmemory) {
-            ("noeviction", _) => self.add(FindingKind::NeverEvicts),
-            // All other policies can evict keys with a TTL, which every lock has.
-            (_, Some(maxmemory)) => {
-                self.add(FindingKind::Evicts { policy: policy.to_owned(), maxmemory });
-            }
-            (_, None) => self.add(FindingKind::MayEvict { policy: policy.to_owned() }),
+        if policy == "noeviction" {
+            return self.add(Finding::never_evicts());
         }
+
+        // All other policies can evict keys with a TTL, which every lock has.
+        self.add(findings::evicts(policy, self.number("maxmemory")));
     }
 
     fn memory(&mut self) {
         let Some(memory) = Memory::from_info(&self.readings.info) else { return };
 
-        self.found.extend(memory.finding().map(CodedKind::from));
+        self.found.extend(memory.finding());
         self.forecasts.push(memory.forecast());
     }
 
@@ -219,23 +215,17 @@ impl Judgement<'_> {
         };
 
         if aof_enabled != "1" {
-            let persistence = match settings.get("save") {
-                Ok("") => Persistence::Nothing,
-                Ok(_) => Persistence::Snapshots,
-                Err(_) => Persistence::NoAppendOnlyFile,
-            };
-            return self.forgets(persistence);
+            return self.add(findings::has_no_aof(settings.get("save").ok()));
         }
 
         match settings.get("appendfsync") {
             // With this setting nothing is synced while the server writes a snapshot or rewrites
             // its AOF.
             Ok("always") if settings.is("no-appendfsync-on-rewrite", "yes") => {
-                let fsync = "always, no-appendfsync-on-rewrite yes".to_owned();
-                self.forgets(Persistence::AppendOnly { fsync });
+                self.add(findings::syncs_late("always, no-appendfsync-on-rewrite yes"));
             }
             Ok("always") => self.found.extend(durability(self.readings, self.client)),
-            Ok(fsync) => self.forgets(Persistence::AppendOnly { fsync: fsync.to_owned() }),
+            Ok(fsync) => self.add(findings::syncs_late(fsync)),
             Err(why) => self.unread.push(("appendfsync".to_owned(), why)),
         }
     }
@@ -246,7 +236,7 @@ impl Judgement<'_> {
         // then.
         if field(&self.readings.info, "aof_enabled") != Some("0") && self.has_failed("aof_last_write_status")
         {
-            self.add(FindingKind::DiskFails { file: "append only file" });
+            self.add(findings::disk_fails("append only file"));
         }
         if !self.has_failed("rdb_last_bgsave_status") {
             return;
@@ -260,7 +250,7 @@ impl Judgement<'_> {
         }
 
         match (stops_writes, save) {
-            (Ok(_), Ok(_)) => self.add(FindingKind::DiskFails { file: "snapshot" }),
+            (Ok(_), Ok(_)) => self.add(findings::disk_fails("snapshot")),
             (Err(why), _) | (_, Err(why)) => {
                 let what = "whether it grants locks although its last snapshot failed";
                 self.unread.push((what.to_owned(), why));
@@ -286,7 +276,7 @@ impl Judgement<'_> {
                      disabled"));
         }
 
-        let is_durable = self.found.iter().any(|found| found.code == Code::Durable);
+        let is_durable = self.found.iter().any(|found| found.is(Code::Durable));
         if is_durable && self.readings.settings.is("aof-load-truncated", "yes") {
             self.add(Code::AofTruncation.note("would start from a truncated append only file (aof-load-truncated yes)").with_advice("with trustAof, set aof-load-truncated no, and delete damaged data instead of repairing it"));
         }
@@ -320,10 +310,6 @@ impl Judgement<'_> {
         );
     }
 
-    fn forgets(&mut self, persistence: Persistence) {
-        self.add(FindingKind::ForgetsOnRestart { persistence });
-    }
-
     fn idle_timeout(&mut self) {
         let timeout = match self.readings.settings.get("timeout") {
             Ok(timeout) => timeout,
@@ -332,7 +318,7 @@ impl Judgement<'_> {
 
         match timeout.parse() {
             Ok(0) => {}
-            Ok(seconds) => self.add(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) }),
+            Ok(seconds) => self.add(Finding::closes_idle(Duration::from_secs(seconds))),
             Err(_) => self.unread.push(("timeout".to_owned(), Unread::new("it is not a number"))),
         }
     }
@@ -363,7 +349,7 @@ impl Judgement<'_> {
             self.add(if has_many_clients {
                 finding
             } else {
-                finding.reworded(Severity::Note, finding.to_string())
+                finding.reworded(Severity::Note, finding.text())
             });
         }
         self.forecasts.push(forecast);
@@ -379,37 +365,37 @@ impl Judgement<'_> {
         };
 
         let finding = if !missing.is_empty() {
-            FindingKind::NotPermitted { user: self.client.user.to_owned(), missing: missing.clone() }.into()
+            findings::not_permitted(self.client.user, missing)
         } else if self.readings.must_poll {
             Code::NoTracking
                 .note("does not allow CLIENT TRACKING, so waiters poll and are not served in order")
                 .with_advice(format!("ACL SETUSER {} +client|tracking", Readable(self.client.user)))
         } else {
-            FindingKind::Permitted.into()
+            Code::Permitted.good("all commands allowed")
         };
         self.add(finding);
     }
 
     fn encryption(&mut self) {
         if self.client.has_tls {
-            self.add(FindingKind::Encrypted);
+            self.add(Finding::encrypted());
         } else if !is_this_machine(self.client.host) {
-            self.add(FindingKind::PlainText);
+            self.add(Finding::plain_text());
         }
     }
 
     /// Reports a server that anybody can use without a password.
     fn password(&mut self) {
         match &self.readings.open {
-            Some(Ok(true)) if self.client.user == "default" => self.add(FindingKind::UnusedPassword),
-            Some(Ok(true)) => self.add(FindingKind::NoPassword),
+            Some(Ok(true)) if self.client.user == "default" => self.add(findings::unused_password()),
+            Some(Ok(true)) => self.add(findings::no_password()),
             Some(Ok(false)) => {}
             Some(Err(why)) => {
                 self.unread.push(("whether its default user has a password".to_owned(), why.clone()));
             }
             // This client has connected as the default user, without a password.
             None if !self.client.has_password && !is_this_machine(self.client.host) => {
-                self.add(FindingKind::NoPassword);
+                self.add(findings::no_password());
             }
             None => {}
         }
@@ -417,20 +403,21 @@ impl Judgement<'_> {
 
     /// Reports everything that could not be read, grouped by reason.
     fn unreadable(&mut self) {
+        let mut groups: Vec<(String, String)> = Vec::new();
         for (what, Unread { reason, .. }) in std::mem::take(&mut self.unread) {
-            let known = self.found.iter_mut().find_map(|found| match &mut found.kind {
-                FindingKind::Unreadable { what, reason: known } if *known == reason => Some(what),
-                _ => None,
-            });
-            match known {
-                Some(list) => list.push(what),
-                None => self.add(FindingKind::Unreadable { what: vec![what], reason }),
+            match groups.iter_mut().find(|(_, known)| *known == reason) {
+                Some((list, _)) => list.extend([", ", &what]),
+                None => groups.push((what, reason)),
             }
+        }
+
+        for (what, reason) in groups {
+            self.add(Finding::unreadable(&what, &reason));
         }
     }
 
-    fn add(&mut self, finding: impl Into<CodedKind>) {
-        self.found.push(finding.into());
+    fn add(&mut self, finding: Finding) {
+        self.found.push(finding);
     }
 
     fn number(&self, name: &str) -> Option<u64> {
@@ -449,19 +436,19 @@ fn refuses_all_writes(refusal: &Failure) -> bool {
 }
 
 /// The findings for a server that syncs each write.
-fn durability(readings: &Readings, client: &Client<'_>) -> Vec<CodedKind> {
+fn durability(readings: &Readings, client: &Client<'_>) -> Vec<Finding> {
     let defects = aof::defects(readings);
     if defects.is_empty() {
-        return vec![FindingKind::Durable.into()];
+        return vec![Code::Durable.good("writes to disk before it answers")];
     }
 
     let severity = if client.trusts_aof { Severity::Warning } else { Severity::Note };
-    let findings = defects.iter().map(|defect| {
+    let found = defects.iter().map(|defect| {
         Code::AofUnreliable
             .finding(severity, format!("can lose locks in a restart: {}", defect.cause))
             .with_advice(defect.remedy)
     });
-    findings.collect()
+    found.collect()
 }
 
 #[cfg(test)]

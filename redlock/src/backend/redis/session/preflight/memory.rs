@@ -1,8 +1,9 @@
 //! Works out from `INFO` how full a server is, and whether it can free memory by evicting keys. No
 //! I/O.
 
+use super::findings;
 use crate::backend::redis::codec::server_info::field;
-use crate::node::{FindingKind, Forecast, Hazard, Level};
+use crate::node::{Finding, Forecast, Hazard, Level};
 
 /// Up to this many keys with a TTL do not indicate a cache, because locks and fencing counters have
 /// a TTL too.
@@ -50,8 +51,8 @@ impl<'a> Memory<'a> {
     }
 
     /// The finding for nearly full memory, if any. A cache gets it too, because it can evict locks.
-    pub(super) fn finding(&self) -> Option<FindingKind> {
-        Some(self.usage().finding?.kind)
+    pub(super) fn finding(&self) -> Option<Finding> {
+        self.usage().finding
     }
 
     /// Rates how close the server is to refusing locks.
@@ -60,7 +61,7 @@ impl<'a> Memory<'a> {
             return self.usage();
         }
         if self.evicts_only_expiring() && !self.has_expiring_data() {
-            return Forecast { fitted_advice: Some(NO_CACHE_ADVICE), ..self.usage() };
+            return self.usage().with_advice(NO_CACHE_ADVICE);
         }
 
         // A cache that evicts is normally full, and keeps granting locks.
@@ -83,7 +84,7 @@ impl<'a> Memory<'a> {
         // its limit until it has evicted keys, so cap its usage just below the limit.
         let used = if self.can_evict() { self.used.min(self.limit.saturating_sub(1)) } else { self.used };
 
-        let finding = FindingKind::MemoryNearlyFull { used, maxmemory: self.limit };
+        let finding = findings::memory_nearly_full(used, self.limit);
         Forecast::new(Hazard::Memory, Level::of_usage(self.used, self.limit), finding)
     }
 
@@ -141,7 +142,7 @@ mod tests {
     }
 
     fn is_reported_as_full(memory: &Memory<'_>) -> bool {
-        matches!(memory.finding(), Some(FindingKind::MemoryNearlyFull { used, maxmemory }) if used >= maxmemory)
+        memory.finding().and_then(|found| found.about("a:1".into()).error()).is_some()
     }
 
     #[test]

@@ -7,12 +7,14 @@ use super::judge::Unread;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::id::LockName;
-use crate::node::ON_KEYS;
 
 /// The optional permission to read settings, in ACL rule syntax.
 pub(super) const CONFIG_GET: &str = "+config|get";
 /// The optional permission to read the default user.
 pub(super) const ACL_GETUSER: &str = "+acl|getuser";
+
+/// Separates the command from the pattern of keys in a missing permission.
+const ON_KEYS: &str = " on keys ";
 
 /// A command that the scripts run.
 pub(super) struct Need {
@@ -89,6 +91,23 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
 
     missing.dedup();
     Ok(missing)
+}
+
+/// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into
+/// `~redlock:*`.
+pub(super) fn acl_rules(missing: &[String]) -> String {
+    let mut rules: Vec<String> = Vec::new();
+    for permission in missing {
+        let rule = match permission.split_once(ON_KEYS) {
+            Some((_, keys)) => format!("~{keys}"),
+            None => format!("+{}", permission.to_lowercase().replace(' ', "|")),
+        };
+        if !rules.contains(&rule) {
+            rules.push(rule);
+        }
+    }
+
+    rules.join(" ")
 }
 
 /// Checks whether a command is safe to send, because a denied one would leave an entry in the

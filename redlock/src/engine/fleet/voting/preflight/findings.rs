@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, ExaminedNode, Finding, FindingKind, offsets};
+use super::{Criteria, ExaminedNode, Finding, Severity, offsets};
 use crate::compact::{sort_few, sort_few_by_key};
+use crate::engine::fleet::voting::rejection;
 use crate::node::{
-    ClockReading, Code, CodedKind, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
+    ClockReading, Code, Detail, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
 };
 
 /// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves
@@ -17,16 +18,14 @@ const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
     let mut findings = Vec::new();
     for found in fleet_findings(examined, criteria) {
-        let fitted_advice = if let [only] = examined { own_advice(only, &found.kind) } else { None };
-        findings.push(Finding { fitted_advice, ..found.about(None) });
+        findings.push(if let [only] = examined { with_own_advice(only, found) } else { found });
     }
 
     let median = MedianClock::of(examined);
     for node in examined {
         for found in node_findings(node, median.as_ref(), criteria) {
-            let fitted_advice = own_advice(node, &found.kind);
-            let finding = Finding { fitted_advice, ..found.about(Some(Arc::clone(&node.address))) };
-            findings.push(with_limit_of_votes(finding, node, examined, criteria));
+            let finding = with_limit_of_votes(with_own_advice(node, found), node, examined, criteria);
+            findings.push(finding.about(Arc::clone(&node.address)));
         }
     }
     findings
@@ -44,105 +43,128 @@ fn with_limit_of_votes(
     examined: &[ExaminedNode],
     criteria: Criteria,
 ) -> Finding {
-    let is_tolerated = match finding.kind {
-        FindingKind::ClockAgrees { .. } => true,
-        FindingKind::ClockOff { .. } => false,
-        _ => return finding,
-    };
+    let is_tolerated = finding.is(Code::ClockAgrees);
+    if !is_tolerated && !finding.is(Code::ClockOffset) {
+        return finding;
+    }
 
     let Some(forecast) = offsets::forecast(node, examined, criteria) else { return finding };
     if is_tolerated && forecast.level == Level::Uncertain {
-        return uncertain_clock().about(finding.node);
+        return uncertain_clock();
     }
 
-    let fitted_advice = forecast.advice();
-    match forecast.finding {
-        Some(found) => Finding { fitted_advice, is_tolerated, ..found.about(finding.node) },
-        None => finding,
-    }
+    let Some(mut warning) = forecast.finding else { return finding };
+    warning.is_tolerated = is_tolerated;
+    warning
 }
 
 /// The finding for a clock that may be too far off. It is only a note, because a slow link can make
 /// a correct clock look wrong.
-fn uncertain_clock() -> CodedKind {
+fn uncertain_clock() -> Finding {
     Code::ClockUncertain
         .note("its clock may be too far from the others, but the replies were too slow to tell")
         .with_advice("if this persists, synchronise the clocks: let NTP slew them on all nodes")
 }
 
-/// The backend's own advice for a finding, if it has any. It replaces the general advice.
-fn own_advice(node: &ExaminedNode, kind: &FindingKind) -> Option<String> {
-    let (_, examination) = node.reply.as_ref().ok()?;
-    let advise = examination.advise?;
-    advise(kind).map(str::to_owned)
+/// Replaces the general advice with the backend's own, if it has any for this finding.
+fn with_own_advice(node: &ExaminedNode, finding: Finding) -> Finding {
+    let Ok((_, Examination { advise: Some(advise), .. })) = &node.reply else { return finding };
+
+    match advise(&finding) {
+        Some(advice) => finding.with_advice(advice),
+        None => finding,
+    }
 }
 
 /// The findings about one node's settings, clock and speed, or about its failure.
-fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Criteria) -> Vec<CodedKind> {
+fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Criteria) -> Vec<Finding> {
     let examination = match &node.reply {
         Ok((_, examination)) => examination,
-        Err(error) => return vec![judge_failure(error).into()],
+        Err(error) => return vec![judge_failure(error)],
     };
 
-    let found = examination.coded_findings().into_iter();
-    let mut kinds: Vec<_> = found.map(|found| apply_settings(found, &node.address, criteria)).collect();
+    let found = examination.findings.iter();
+    let mut findings: Vec<_> = found.map(|found| apply_settings(found, &node.address, criteria)).collect();
     // Passed checks are findings too. So an empty list means that nothing is known.
-    if kinds.is_empty() {
-        kinds.push(FindingKind::NotExamined.into());
+    if findings.is_empty() {
+        findings.push(
+            Code::NotExamined
+                .unknown("does not report its configuration")
+                .with_advice("check by hand that it neither forgets nor evicts locks"),
+        );
     }
 
     if let Some(median) = median {
-        kinds.extend(median.judge(examination, criteria).map(CodedKind::from));
+        findings.extend(median.judge(examination, criteria));
     }
-    kinds.extend(judge_speed(examination, criteria).map(CodedKind::from));
-    kinds
+    findings.extend(judge_speed(examination, criteria));
+    findings
 }
 
 /// Adjusts the findings whose severity depends on the client's settings.
-fn apply_settings(found: CodedKind, node: &Arc<str>, criteria: Criteria) -> CodedKind {
-    match found.kind {
-        FindingKind::Evicts { policy, maxmemory: 1.. } | FindingKind::MayEvict { policy }
-            if criteria.allow_eviction =>
-        {
-            FindingKind::EvictionAllowed { policy }.into()
-        }
-        FindingKind::Unidentified { field } if criteria.quorum.nodes() > 1 => {
-            let detail = format!(
-                "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
-                 nodes; use it as the only node, or replace it"
-            );
-            let error = NodeError::not_applied(node, NodeErrorKind::Unsupported, detail);
-            FindingKind::Unusable { error }.into()
-        }
-        _ => found,
+fn apply_settings(found: &Finding, node: &Arc<str>, criteria: Criteria) -> Finding {
+    if criteria.allow_eviction && found.is(Code::Eviction) && found.severity() == Severity::Error {
+        return allowed_eviction(found);
     }
+
+    if let Detail::MissingId(field) = found.detail
+        && criteria.quorum.nodes() > 1
+    {
+        let detail = format!(
+            "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
+             nodes; use it as the only node, or replace it"
+        );
+        return Finding::unusable(NodeError::not_applied(node, NodeErrorKind::Unsupported, detail));
+    }
+
+    found.clone()
+}
+
+/// The warning that replaces an error about eviction if the client accepts lost locks.
+fn allowed_eviction(error: &Finding) -> Finding {
+    // Other stores than Redis have no such policy, so they keep their own words.
+    let Detail::Evicts { policy, .. } = &error.detail else {
+        return error.reworded(Severity::Warning, error.text());
+    };
+
+    Code::Eviction
+        .warning(format!(
+            "can evict a held lock and its fencing counter when its memory is full, and then grant the \
+             lock to a second holder (maxmemory-policy {policy}, allowEviction)"
+        ))
+        .with_advice("set maxmemory-policy to noeviction there")
+        .with_detail(error.detail.clone())
 }
 
 /// A node is unreachable if its error is transient, and otherwise unusable.
-fn judge_failure(error: &NodeError) -> FindingKind {
+fn judge_failure(error: &NodeError) -> Finding {
     let error = error.clone();
     match error.kind {
         // The probe found a replica. Waiting does not turn it into a master.
-        NodeErrorKind::ReadOnly => FindingKind::Unusable { error },
-        kind if kind.is_transient() => FindingKind::Unreachable { error },
-        _ => FindingKind::Unusable { error },
+        NodeErrorKind::ReadOnly => Finding::unusable(error),
+        kind if kind.is_transient() => Finding::unreachable(error),
+        _ => Finding::unusable(error),
     }
 }
 
 /// The findings that concern several nodes, or their number.
-fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> Vec<CodedKind> {
+fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
     let nodes = examined.len();
     let replies: Vec<_> = examined.iter().filter_map(NodeFacts::of).collect();
-    let mut kinds = Vec::new();
+    let mut findings = Vec::new();
 
     if replies.len() < criteria.quorum.size() {
-        kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() }.into());
+        findings.push(no_quorum(replies.len(), criteria.quorum.size()));
     }
-    kinds.extend(same_servers(&replies).into_iter().map(CodedKind::from));
+    findings.extend(same_servers(&replies));
     // Report a single point of failure only if the node has a `host`. A node without one runs
     // inside this process, or on several machines.
     if nodes == 1 && replies.iter().any(|node| node.examination.host.is_some()) {
-        kinds.push(FindingKind::SingleNode.into());
+        findings.push(
+            Code::SingleServer
+                .warning("there is one server: when it fails, no lock can be acquired")
+                .with_advice("use three servers to tolerate one failure, five to tolerate two"),
+        );
     }
 
     if !criteria.restart_guard && replies.iter().any(NodeFacts::may_lose_data) {
@@ -153,7 +175,7 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> Vec<CodedKin
         } else {
             "use independent servers with restartGuard = true if two holders would do harm"
         };
-        kinds.push(
+        findings.push(
             Code::NoRestartGuard
                 .note("the restart guard is off: a node that loses its data can grant a held lock again")
                 .with_advice(advice),
@@ -163,17 +185,29 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> Vec<CodedKin
     // An even number of nodes is wasteful: with a majority quorum, four nodes tolerate one failure,
     // just as three do.
     if nodes.is_multiple_of(2) {
-        kinds.push(FindingKind::EvenNodes { nodes }.into());
+        findings.push(
+            Code::EvenCount
+                .warning(format!("{nodes} nodes tolerate no more failures than {}", nodes.saturating_sub(1)))
+                .with_advice("add one node or leave one out, unless a node is being replaced"),
+        );
     }
-    kinds.extend(same_hosts(&replies).into_iter().map(CodedKind::from));
+    findings.extend(same_hosts(&replies));
 
     if let Some(versions) = differing(&replies, |node| node.identity.version.clone()) {
-        kinds.push(FindingKind::VersionsDiffer { versions }.into());
+        let note = Code::VersionsDiffer.note(format!("versions differ: {versions}"));
+        findings.push(note.with_advice("this is harmless; upgrade one node at a time"));
     }
     if let Some(policies) = differing(&replies, |node| node.examination.eviction_policy.clone()) {
-        kinds.push(FindingKind::PoliciesDiffer { policies }.into());
+        let note = Code::PoliciesDiffer.note(format!("maxmemory-policy differs: {policies}"));
+        findings.push(note.with_advice("set all of them to noeviction"));
     }
-    kinds
+    findings
+}
+
+fn no_quorum(usable: usize, needed: usize) -> Finding {
+    Code::NoQuorum
+        .error(format!("no quorum: {needed} of the nodes must grant, but only {usable} can be used"))
+        .with_advice("no lock can be acquired until more of them are usable")
 }
 
 /// A node whose examination has succeeded.
@@ -195,13 +229,13 @@ impl<'a> NodeFacts<'a> {
         self.examination
             .findings
             .iter()
-            .any(|kind| matches!(kind, FindingKind::IndependentMaster | FindingKind::ForgetsOnRestart { .. }))
+            .any(|found| found.is(Code::IndependentMaster) || matches!(found.detail, Detail::Forgets { .. }))
     }
 }
 
 /// A finding for each node that leads to the same server as an earlier one.
-fn same_servers(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
-    let mut kinds = Vec::new();
+fn same_servers(replies: &[NodeFacts<'_>]) -> Vec<Finding> {
+    let mut findings = Vec::new();
     for (index, node) in replies.iter().enumerate() {
         let instance = &node.identity.instance;
         if instance.is_none() {
@@ -209,33 +243,40 @@ fn same_servers(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
         }
 
         if let Some(earlier) = replies[..index].iter().find(|other| other.identity.instance == *instance) {
-            kinds.push(FindingKind::SameServer {
-                first: Arc::clone(earlier.address),
-                second: Arc::clone(node.address),
-            });
+            findings.push(same_server(earlier.address, node.address));
         }
     }
-    kinds
+    findings
 }
 
-/// Compares one property, such as the version, across the nodes that report it. Returns their
-/// addresses and values if they disagree, and otherwise `None`.
-fn differing(
-    replies: &[NodeFacts<'_>],
-    value_of: fn(&NodeFacts<'_>) -> Option<String>,
-) -> Option<Vec<(Arc<str>, String)>> {
-    let values: Vec<_> =
-        replies.iter().filter_map(|node| Some((Arc::clone(node.address), value_of(node)?))).collect();
+/// The error for two addresses of one server. The second one loses its vote.
+fn same_server(first: &str, second: &Arc<str>) -> Finding {
+    let error = NodeError::not_applied(second, NodeErrorKind::Foreign, rejection::same_server(first));
+    Code::SameServer
+        .error(format!("{first} and {second} are the same server"))
+        .with_advice(
+            "every node must be a separate server, and the members of one ensemble share one URL: etcd://A,B,C or \
+             zookeeper://A,B,C/PATH",
+        )
+        .with_detail(Detail::Failure(error))
+}
+
+/// Compares one property, such as the version, across the nodes that report it. Lists their
+/// addresses and values if they disagree, and otherwise returns `None`.
+fn differing(replies: &[NodeFacts<'_>], value_of: fn(&NodeFacts<'_>) -> Option<String>) -> Option<String> {
+    let values: Vec<_> = replies.iter().filter_map(|node| Some((node.address, value_of(node)?))).collect();
 
     let (_, first) = values.first()?;
     if values.iter().all(|(_, value)| value == first) {
         return None;
     }
-    Some(values)
+
+    let pairs: Vec<_> = values.iter().map(|(node, value)| format!("{node} has {value}")).collect();
+    Some(pairs.join(", "))
 }
 
 /// The groups of nodes that share a host.
-fn same_hosts(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
+fn same_hosts(replies: &[NodeFacts<'_>]) -> Vec<Finding> {
     let mut hosts: Vec<(Option<&str>, Vec<Arc<str>>)> = Vec::new();
     for node in replies {
         let Some(host) = node.examination.host.as_deref() else { continue };
@@ -249,12 +290,22 @@ fn same_hosts(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
     }
 
     let shared = hosts.into_iter().filter(|(_, nodes)| nodes.len() > 1);
-    shared
-        .map(|(host, nodes)| match host {
-            Some(host) => FindingKind::SameHost { host: host.to_owned(), nodes },
-            None => FindingKind::SameHostLocal { nodes },
-        })
-        .collect()
+    shared.map(|(host, nodes)| same_host(host, &nodes)).collect()
+}
+
+/// The finding for nodes that share a host, or this machine with `None`.
+fn same_host(host: Option<&str>, nodes: &[Arc<str>]) -> Finding {
+    let (others, last) = nodes.split_at(nodes.len().saturating_sub(1));
+    let nodes = format!("{} and {}", others.join(", "), last.concat());
+
+    match host {
+        Some(host) => Code::SameHost
+            .warning(format!("{nodes} run on one machine ({host}), and fail together"))
+            .with_advice("run every node on a machine of its own"),
+        None => Code::SameHost
+            .note(format!("{nodes} run on this machine"))
+            .with_advice("good for tests; in production run every node on a machine of its own"),
+    }
 }
 
 /// The clocks of the nodes. Their median is taken as the correct time.
@@ -277,7 +328,7 @@ impl MedianClock {
 
     /// Compares a node's clock with the median. Reports it as off only if the difference exceeds
     /// the drift allowance even after allowing for measurement error.
-    fn judge(&self, examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
+    fn judge(&self, examination: &Examination, criteria: Criteria) -> Option<Finding> {
         let clock = examination.clock?;
         let difference = clock.middle().saturating_sub(self.median.middle());
         let off = Duration::from_micros(difference.unsigned_abs());
@@ -286,23 +337,32 @@ impl MedianClock {
         // The possible error of the two readings is not held against the clock.
         let certain = off.saturating_sub(clock.error().saturating_add(self.median.error()));
         if certain > allowance {
-            return Some(FindingKind::ClockOff { off, ahead: difference > 0, allowance });
+            return Some(offsets::wrong_clock(difference, allowance));
         }
-        Some(FindingKind::ClockAgrees { off })
+
+        let shown = off.max(Duration::from_millis(1));
+        Some(Code::ClockAgrees.good(format!("clock within {shown:.1?}")).with_detail(Detail::Measured(off)))
     }
 }
 
 /// Compares the median round trip with the node timeout. `None` if no round trip was measured.
-fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
+fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<Finding> {
     let mut round_trips = examination.round_trips.clone();
     sort_few(&mut round_trips);
     let median = *round_trips.get(round_trips.len() / 2)?;
 
     let timeout = criteria.node_timeout;
-    if median > timeout / SLOW_TIMEOUT_DIVISOR {
-        return Some(FindingKind::Slow { median, timeout });
+    if median <= timeout / SLOW_TIMEOUT_DIVISOR {
+        let passed = Code::FastReplies.good(format!("answers in {median:.1?}"));
+        return Some(passed.with_detail(Detail::Measured(median)));
     }
-    Some(FindingKind::Prompt { median })
+
+    let slow = Code::SlowReplies
+        .warning(format!("takes {median:.1?} for a round trip, and nodeTimeout is {timeout:?}"))
+        .with_advice(
+            "set nodeTimeout to five times the round trip or more, and keep the TTL well above it; or use closer nodes",
+        );
+    Some(if median > timeout { slow.blocking(NodeErrorKind::Timeout) } else { slow })
 }
 
 #[cfg(test)]

@@ -11,7 +11,11 @@ use std::ptr;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode};
-use crate::node::{CLOCK_ADVICE, ClockReading, Code, FindingKind, Forecast, Hazard, Level};
+use crate::node::{ClockReading, Code, Finding, Forecast, Hazard, Level};
+
+const CLOCK_ADVICE: &str = "synchronise the clocks: let NTP slew them on all nodes. A step can \
+    give a lock two holders, so if you need one, first make sure that the other nodes can grant locks, then \
+    stop this server, and with trustAof delete its data";
 
 const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
     servers running, and synchronise the clocks: let NTP slew them on all nodes";
@@ -52,10 +56,21 @@ fn forecast_with_all(own: ClockReading, clocks: &[ClockReading], criteria: Crite
     let lead = estimated_lead(own, clocks);
     let allowance = permitted_offset(criteria);
 
-    let finding =
-        FindingKind::ClockOff { off: Duration::from_micros(lead.unsigned_abs()), ahead: lead > 0, allowance };
-    let fitted_advice = is_tie(clocks, allowance).then_some(TIE_ADVICE);
-    Forecast { fitted_advice, ..Forecast::new(Hazard::Clock, level(own, clocks, criteria), finding) }
+    let forecast = Forecast::new(Hazard::Clock, level(own, clocks, criteria), wrong_clock(lead, allowance));
+    if is_tie(clocks, allowance) { forecast.with_advice(TIE_ADVICE) } else { forecast }
+}
+
+/// The warning for a clock that is `lead` microseconds ahead of the median.
+pub(super) fn wrong_clock(lead: i64, allowance: Duration) -> Finding {
+    let text =
+        format!("its clock is {} the nodes' median; {allowance:.1?} are allowed for drift", offset(lead));
+    Code::ClockOffset.warning(text).with_advice(CLOCK_ADVICE)
+}
+
+/// Describes a lead in microseconds, as in "1.5s behind".
+fn offset(lead: i64) -> String {
+    let side = if lead > 0 { "ahead of" } else { "behind" };
+    format!("{:.1?} {side}", Duration::from_micros(lead.unsigned_abs()))
 }
 
 /// Rates a clock as a new client would while the node `down` does not reply, which moves the
@@ -81,10 +96,9 @@ fn forecast_without(
     }
 
     let what = format!(
-        "its clock is {:.1?} {} another node's, so new clients would ignore its vote while {} is down; \
+        "its clock is {} another node's, so new clients would ignore its vote while {} is down; \
          {:.1?} are allowed for drift",
-        Duration::from_micros(lead.unsigned_abs()),
-        if lead > 0 { "ahead of" } else { "behind" },
+        offset(lead),
         down.address,
         permitted_offset(criteria),
     );

@@ -4,10 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ExaminedNode, Finding, FindingKind, RestartCost, RestartEffect, Severity};
+use super::{ExaminedNode, Finding, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::id::Incarnation;
-use crate::node::{Effect, NodeError, NodeErrorKind};
+use crate::node::{Code, Detail, Effect, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
@@ -70,9 +70,13 @@ impl Report {
     /// Adds the restart costs, and adapts the advice about restarts to them.
     pub(super) fn with_restart_costs(mut self, restart_costs: Vec<RestartCost>) -> Self {
         for finding in &mut self.findings {
-            if matches!(finding.kind, FindingKind::ForgetsOnRestart { .. }) {
-                let cost = restart_costs.iter().find(|cost| finding.node.as_ref() == Some(&cost.node));
-                finding.fitted_advice = cost.and_then(advice_without_guard);
+            if !matches!(finding.detail, Detail::Forgets { .. }) {
+                continue;
+            }
+
+            let cost = restart_costs.iter().find(|cost| finding.node.as_ref() == Some(&cost.node));
+            if let Some(advice) = cost.and_then(advice_without_guard) {
+                *finding = finding.clone().with_advice(advice);
             }
         }
 
@@ -136,7 +140,7 @@ impl Report {
         // quarantine.
         let unfit =
             self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
-        let found = self.findings.iter().filter_map(Obstacle::found);
+        let found = self.findings.iter().filter_map(Finding::error).map(|error| Obstacle::failed(&error));
         let obstacles = unfit.cloned().chain(found).chain(self.obstacles.iter().cloned());
 
         let readiness = Readiness::new(self.quorum, obstacles).with_snapshot(self.snapshot.clone());
@@ -173,8 +177,8 @@ impl Report {
 
         let mut refused = Vec::new();
         for finding in severities.iter().flat_map(|&severity| self.of(severity)) {
-            let is_tolerated = finding.is_tolerated || (!strict && self.is_outvoted(&finding.kind));
-            if is_configuration_problem(&finding.kind) && !is_tolerated {
+            let is_tolerated = finding.is_tolerated || (!strict && self.is_outvoted(finding));
+            if is_configuration_problem(finding) && !is_tolerated {
                 refused.push(finding.clone());
             }
         }
@@ -182,12 +186,12 @@ impl Report {
     }
 
     /// Whether the finding only costs the vote of one node, and enough other nodes are left.
-    fn is_outvoted(&self, kind: &FindingKind) -> bool {
-        if !refuses_writes(kind) {
+    fn is_outvoted(&self, finding: &Finding) -> bool {
+        if !refuses_writes(finding) {
             return false;
         }
 
-        let lost_votes = self.findings.iter().filter(|found| refuses_writes(&found.kind)).count();
+        let lost_votes = self.findings.iter().filter(|found| refuses_writes(found)).count();
         !self.quorum.blocked_by(lost_votes)
     }
 
@@ -196,11 +200,10 @@ impl Report {
     pub(crate) fn log_warnings(&self) {
         let problems =
             self.of(Severity::Error).chain(self.of(Severity::Warning)).filter(|found| !found.is_tolerated);
-        let warnings =
-            problems.filter(|found| is_configuration_problem(&found.kind) || refuses_writes(&found.kind));
+        let warnings = problems.filter(|found| is_configuration_problem(found) || refuses_writes(found));
 
         for Paragraph { code, text, advice, nodes } in paragraphs(warnings) {
-            events::preflight_warning(&join(&nodes), code, &text, &advice.unwrap_or_default());
+            events::preflight_warning(&join(&nodes), code, text, advice.unwrap_or_default());
         }
     }
 
@@ -215,8 +218,8 @@ impl Report {
             let nodes = join(&nodes);
 
             match groups.iter_mut().find(|(known, _)| *known == nodes) {
-                Some((_, texts)) => texts.push(text),
-                None => groups.push((nodes, vec![text])),
+                Some((_, texts)) => texts.push(text.to_owned()),
+                None => groups.push((nodes, vec![text.to_owned()])),
             }
         }
         groups
@@ -225,13 +228,16 @@ impl Report {
     /// Replaces a passed check's measurement with the worst one among the nodes that passed, so
     /// that they can be printed as one group.
     fn with_worst_value(&self, finding: &Finding) -> Finding {
-        if measured_time(&finding.kind).is_none() {
+        if measured_time(finding).is_none() {
             return finding.clone();
         }
 
         let same_check = self.of(Severity::Good).filter(|other| other.code() == finding.code());
-        let worst = same_check.max_by_key(|other| measured_time(&other.kind)).unwrap_or(finding);
-        Finding::new(finding.node.clone(), worst.kind.clone())
+        let worst = same_check.max_by_key(|other| measured_time(other)).unwrap_or(finding);
+
+        let mut shown = worst.clone();
+        shown.node.clone_from(&finding.node);
+        shown
     }
 
     /// The nodes that a paragraph is about; `None` if it is about all of them together.
@@ -260,30 +266,29 @@ fn advice_without_guard(cost: &RestartCost) -> Option<String> {
 }
 
 /// The value in a good finding, if its check measures one.
-fn measured_time(kind: &FindingKind) -> Option<Duration> {
-    match kind {
-        FindingKind::ClockAgrees { off: time } | FindingKind::Prompt { median: time } => Some(*time),
+fn measured_time(finding: &Finding) -> Option<Duration> {
+    match finding.detail {
+        Detail::Measured(time) => Some(time),
         _ => None,
     }
 }
 
 fn is_passed_clock(finding: &Finding, node: &str) -> bool {
-    matches!(finding.kind, FindingKind::ClockAgrees { .. }) && finding.node.as_deref() == Some(node)
+    finding.is(Code::ClockAgrees) && finding.node.as_deref() == Some(node)
 }
 
-fn refuses_writes(kind: &FindingKind) -> bool {
-    matches!(kind, FindingKind::RefusesWrites { .. })
+fn refuses_writes(finding: &Finding) -> bool {
+    matches!(finding.detail, Detail::RefusesWrites { .. })
 }
 
 /// Whether the finding calls for a change of settings, as opposed to an outage that may end by
 /// itself.
-fn is_configuration_problem(kind: &FindingKind) -> bool {
-    !matches!(
-        kind,
-        FindingKind::Unreachable { .. }
-            | FindingKind::NoQuorum { .. }
-            | FindingKind::RefusesWrites { setting: None, .. }
-    )
+fn is_configuration_problem(finding: &Finding) -> bool {
+    if let Detail::RefusesWrites { is_caused_by_setting, .. } = finding.detail {
+        return is_caused_by_setting;
+    }
+
+    !finding.is(Code::Unreachable) && !finding.is(Code::NoQuorum)
 }
 
 /// Prints findings on one line. Equal findings on several nodes are grouped.
@@ -298,7 +303,7 @@ impl fmt::Display for OneLine<'_> {
             if !nodes.is_empty() {
                 write!(f, "{}: ", join(&nodes))?;
             }
-            f.write_str(&text)?;
+            f.write_str(text)?;
             if let Some(advice) = advice {
                 write!(f, " -> {advice}")?;
             }
@@ -310,8 +315,8 @@ impl fmt::Display for OneLine<'_> {
 /// One finding, with the nodes that have it. No nodes if it concerns all of them together.
 struct Paragraph<'a> {
     code: &'static str,
-    text: String,
-    advice: Option<String>,
+    text: &'a str,
+    advice: Option<&'a str>,
     nodes: Vec<&'a Arc<str>>,
 }
 
@@ -320,7 +325,7 @@ fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<
     let mut paragraphs: Vec<Paragraph<'a>> = Vec::new();
     for finding in findings {
         let code = finding.code();
-        let text = finding.kind.to_string();
+        let text = finding.text();
         let advice = finding.advice();
 
         let mut of_nodes = paragraphs.iter_mut().filter(|known| !known.nodes.is_empty());

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{Criteria, ExaminedNode};
 use crate::id::{MemoryStatus, Readable};
-use crate::node::{AofSetup, Durability, Examination, FindingKind, SettingsAccess};
+use crate::node::{AofSetup, Code, Detail, Durability, Examination, SettingsAccess};
 
 /// The cost of a node's restart for clients with these settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,9 @@ pub struct RestartCost {
     pub reason: String,
     /// All the steps needed to avoid the cost. `None` if there is no cost, or if it is unknown.
     pub advice: Option<String>,
+    /// Whether the node is a Redis without an append only file. It then loses its records of
+    /// [`once_per`](crate::Lock::once_per), which no holder restores.
+    pub loses_periods: bool,
 }
 
 /// The consequence of a node's restart, apart from the time in which it is down.
@@ -74,7 +77,12 @@ pub(super) fn cost(
     criteria: Criteria,
 ) -> RestartCost {
     let Prediction { effect, reason, advice } = predict(node, durability, status, criteria);
-    RestartCost { node: Arc::clone(&node.address), effect, reason, advice }
+    RestartCost { node: Arc::clone(&node.address), effect, reason, advice, loses_periods: lacks_aof(node) }
+}
+
+fn lacks_aof(node: &ExaminedNode) -> bool {
+    let Ok((_, examination)) = &node.reply else { return false };
+    examination.findings.iter().any(|found| matches!(found.detail, Detail::Forgets { has_aof: false, .. }))
 }
 
 fn predict(
@@ -90,7 +98,7 @@ fn predict(
     let Ok((_, examination)) = &node.reply else {
         return Prediction::new(RestartEffect::Unknown, "it could not be examined");
     };
-    if examination.findings.iter().any(|kind| matches!(kind, FindingKind::InProcess)) {
+    if examination.findings.iter().any(|found| found.is(Code::InProcess)) {
         let reason = "it ends with this process, as the holders of its locks do";
         return Prediction::new(RestartEffect::Nothing, reason);
     }
@@ -159,7 +167,11 @@ fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
         return Prediction::new(quarantine, &reason).with_advice(&advice);
     }
 
-    if examination.findings.iter().any(|kind| matches!(kind, FindingKind::Evicts { maxmemory: 1.., .. })) {
+    if examination
+        .findings
+        .iter()
+        .any(|found| matches!(found.detail, Detail::Evicts { maxmemory: Some(1..), .. }))
+    {
         return Prediction::new(quarantine, "it can evict locks")
             .with_advice("set `maxmemory-policy noeviction` in its configuration file");
     }
@@ -175,9 +187,9 @@ fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
 /// Returns the first reason why a client would not rely on this server's AOF. The caller checks
 /// eviction itself. The order only selects the text: each reason predicts the same quarantine.
 fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool) -> Option<String> {
-    for kind in &examination.findings {
-        if let FindingKind::ForgetsOnRestart { persistence } = kind {
-            return Some(persistence.to_string());
+    for finding in &examination.findings {
+        if let Detail::Forgets { reason, .. } = &finding.detail {
+            return Some(reason.clone());
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::RestartGuardState;
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{Code, CodedKind, Identity, Node, NodeError};
+use crate::node::{Code, Finding, Identity, Node, NodeError};
 use crate::protocol::safety::membership::{self, RosterCopy};
 use crate::protocol::safety::restart::ObservedNode;
 use crate::protocol::safety::verdict::Probe;
@@ -63,7 +63,7 @@ impl RestartGuardState {
     }
 
     /// Returns findings about conflicting or unfinished node set changes that the rosters show.
-    pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<CodedKind> {
+    pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<Finding> {
         let seen = known_states(nodes);
         let verdicts = &self.state().verdicts;
         let fleet = verdicts.judgement(&seen).agreed.ours.fleet;

@@ -116,10 +116,11 @@ pub(super) fn a_node_is_a_cluster(stage: &Stage) {
 
 pub(super) fn a_prefix_has_no_effect(stage: &Stage) {
     let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet).prefix("billing"));
+    let started = stage.build(support::builder(&fleet));
+    let locks = stage.build(Locks::builder().node(started.nodes()[0].clone()).prefix("billing"));
     let _guard = block_on(locks.lock("invoice").acquire()).unwrap();
     assert_eq!(fleet.server(0).lock_keys().unwrap(), ["redlock:invoice"]);
-    let reason = format!("{} uses the keys redlock:NAME, not billing:NAME", fleet.server(0).address());
+    let reason = format!("{} keeps the key prefix that it was started with", fleet.server(0).address());
     stage.only("setting has no effect", "reason", &reason);
 }
 

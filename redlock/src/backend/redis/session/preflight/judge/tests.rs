@@ -68,10 +68,19 @@ const HERE: Client<'_> = Client {
     relies_on_read_only: true,
 };
 
-fn bad(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
-    let mut kinds = judge(readings, client).findings;
-    kinds.retain(|kind| kind.severity() > Severity::Good);
-    kinds
+fn bad(readings: &Readings, client: &Client<'_>) -> Vec<Finding> {
+    let mut findings = judge(readings, client).findings;
+    findings.retain(|found| found.severity() > Severity::Good);
+    findings
+}
+
+/// The texts of the findings that are not good.
+fn problems(readings: &Readings, client: &Client<'_>) -> Vec<String> {
+    bad(readings, client).iter().map(|found| found.text().to_owned()).collect()
+}
+
+fn has(findings: &[Finding], code: Code) -> bool {
+    findings.iter().any(|found| found.is(code))
 }
 
 fn denied() -> Unread {
@@ -80,8 +89,8 @@ fn denied() -> Unread {
 
 #[test]
 fn healthy_server_passes() {
-    let kinds = judge(&readings(info(&[])), &HERE).findings;
-    let texts: Vec<String> = kinds.iter().map(ToString::to_string).collect();
+    let findings = judge(&readings(info(&[])), &HERE).findings;
+    let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
     let good = [
         "version 7.0.15",
         "independent master",
@@ -124,10 +133,10 @@ fn empty_info_is_only_unknown() {
         ..readings(String::new())
     };
 
-    let kinds = judge(&readings, &HERE).findings;
-    assert!(kinds.iter().all(|kind| kind.severity() == Severity::Unknown), "{kinds:?}");
+    let findings = judge(&readings, &HERE).findings;
+    assert!(findings.iter().all(|found| found.severity() == Severity::Unknown), "{findings:?}");
 
-    let texts = kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+    let texts = findings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     for name in [
         "cluster_enabled",
         "connected_slaves",
@@ -152,8 +161,11 @@ fn info_fields_produce_findings() {
         (("maxmemory_policy", "volatile-lru"), "would evict locks if it had a memory limit"),
         (("maxmemory_policy", "one-of-the-future"), "would evict locks"),
     ] {
-        let kinds = bad(&readings(info(&[line])), &HERE);
-        assert!(matches!(&kinds[..], [kind] if kind.to_string().contains(expected)), "{line:?}: {kinds:?}");
+        let findings = bad(&readings(info(&[line])), &HERE);
+        assert!(
+            matches!(&findings[..], [found] if found.to_string().contains(expected)),
+            "{line:?}: {findings:?}"
+        );
     }
 }
 
@@ -161,7 +173,7 @@ fn info_fields_produce_findings() {
 fn memory_is_nearly_full_at_90_percent() {
     let used = |used: &str| bad(&readings(info(&[("used_memory", used), ("maxmemory", "10000")])), &HERE);
     assert!(used("8999").is_empty());
-    assert!(matches!(used("9000")[..], [FindingKind::MemoryNearlyFull { used: 9_000, maxmemory: 10_000 }]));
+    assert!(matches!(&used("9000")[..], [found] if found.text().starts_with("uses 8.8 KiB of 9.8 KiB")));
     let huge = info(&[("used_memory", "18446744073709551615"), ("maxmemory", "18446744073709551615")]);
     assert_eq!(bad(&readings(huge), &HERE).len(), 1);
 }
@@ -179,29 +191,30 @@ fn full_cache_is_not_heading_for_an_outage() {
 fn connection_limit_falls_back_to_config() {
     let old = |clients| info(&[("connected_clients", clients)]).replace("maxclients:10000\r\n", "");
     assert!(bad(&readings(old("3")), &HERE).is_empty());
-    assert!(matches!(bad(&readings(old("9500")), &HERE)[..], [FindingKind::ClientsNearlyFull { .. }]));
+    assert!(
+        matches!(&bad(&readings(old("9500")), &HERE)[..], [found] if found.is(Code::ConnectionsNearlyFull))
+    );
     let mut unread = readings(old("9500"));
     unread.settings = settings(&[("maxclients", Err(denied()))]);
-    assert!(
-        matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["maxclients"])
-    );
+    assert_eq!(problems(&unread, &HERE), ["maxclients could not be read: the server refused CONFIG: NOPERM"]);
 }
 
 #[test]
 fn aof_with_unreadable_settings_is_not_durable() {
     let mut unread = readings(info(&[]));
     unread.settings = settings(&[("appendfsync", Err(denied()))]);
-    let kinds = judge(&unread, &HERE).findings;
-    assert!(!kinds.iter().any(|kind| matches!(kind, FindingKind::Durable)));
-    assert!(
-        matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["appendfsync"])
+    let findings = judge(&unread, &HERE).findings;
+    assert!(!has(&findings, Code::Durable));
+    assert_eq!(
+        problems(&unread, &HERE),
+        ["appendfsync could not be read: the server refused CONFIG: NOPERM"]
     );
     // INFO shows that there is no AOF, even if the settings cannot be read.
     let mut unread = readings(info(&[("aof_enabled", "0")]));
     unread.settings = settings(&[("save", Err(denied()))]);
-    let expected = Persistence::NoAppendOnlyFile;
-    assert!(
-        matches!(&bad(&unread, &HERE)[..], [FindingKind::ForgetsOnRestart { persistence }] if *persistence == expected)
+    assert_eq!(
+        problems(&unread, &HERE),
+        ["loses locks when it restarts: it has no append only file (appendonly no)"]
     );
 }
 
@@ -210,7 +223,7 @@ fn unreadable_backlog_ttl_is_reported_where_it_matters() {
     let unread = |info: String, client: &Client<'_>| {
         let mut readings = readings(info);
         readings.settings = settings(&[("appendfsync", Err(denied()))]);
-        bad(&readings, client).iter().any(|kind| kind.to_string().contains("repl-backlog-ttl"))
+        bad(&readings, client).iter().any(|found| found.to_string().contains("repl-backlog-ttl"))
     };
     let old = info(&[]).replace("total_net_repl_input_bytes:0\r\n", "");
     assert!(unread(old.clone(), &HERE));
@@ -229,9 +242,9 @@ fn only_this_machine_needs_neither_tls_nor_a_password() {
         ("redis", true),
         ("::2", true),
     ] {
-        let kinds = bad(&readings(info(&[])), &Client { host, ..HERE });
-        assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::PlainText)), is_exposed, "{host}");
-        assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::NoPassword)), is_exposed, "{host}");
+        let findings = bad(&readings(info(&[])), &Client { host, ..HERE });
+        assert_eq!(has(&findings, Code::PlainText), is_exposed, "{host}");
+        assert_eq!(has(&findings, Code::NoLogin), is_exposed, "{host}");
 
         for default in [None, Some("default")] {
             assert!(!must_examine_default_user(host, default, false));
@@ -257,8 +270,8 @@ fn write_refusal_names_the_setting() {
     let refuses = |text: &str| {
         let mut readings = readings(info(&[]));
         readings.refusal = Some(verbatim(text));
-        let kinds = bad(&readings, &HERE);
-        kinds.first().map(|kind| (kind.severity(), format!("{kind}; {}", kind.advice().unwrap())))
+        let findings = bad(&readings, &HERE);
+        findings.first().map(|found| (found.severity(), found.to_string()))
     };
     let (severity, text) = refuses("NOREPLICAS Not enough good replicas to write.").unwrap();
     assert!(severity == Severity::Error && text.contains("set min-replicas-to-write to 0"), "{text}");
@@ -272,7 +285,7 @@ fn write_refusal_names_the_setting() {
 fn missing_good_replicas_are_a_warning() {
     let lacks = |good: &str| {
         let info = info(&[]) + &format!("min_slaves_good_slaves:{good}\r\n");
-        bad(&readings(info), &HERE).iter().map(FindingKind::severity).collect::<Vec<_>>()
+        bad(&readings(info), &HERE).iter().map(Finding::severity).collect::<Vec<_>>()
     };
     assert_eq!((lacks("0"), lacks("1")), (vec![Severity::Warning], vec![]));
 }
@@ -282,7 +295,7 @@ fn unneeded_password_is_a_warning() {
     let mut readings = readings(info(&[]));
     readings.open = Some(Ok(true));
     let client = Client { has_password: true, ..HERE };
-    assert!(matches!(bad(&readings, &client)[..], [FindingKind::UnusedPassword]));
+    assert!(matches!(&bad(&readings, &client)[..], [found] if found.is(Code::UnusedPassword)));
 }
 
 proptest! {
@@ -298,12 +311,11 @@ proptest! {
         let settings = Settings(needed_settings().into_iter().zip(values).collect());
         let may = missing.clone().ok_or_else(denied);
         let readings = Readings { settings, missing: may, ..readings(info) };
-        let kinds = judge(&readings, &HERE).findings;
-        let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
+        let findings = judge(&readings, &HERE).findings;
         let is_always = readings.settings.is("appendfsync", "always");
-        prop_assert!(!has(|kind| matches!(kind, FindingKind::Durable)) || is_always);
-        prop_assert_eq!(has(|kind| matches!(kind, FindingKind::Permitted)), missing.is_some_and(|list| list.is_empty()));
+        prop_assert!(!has(&findings, Code::Durable) || is_always);
+        prop_assert_eq!(has(&findings, Code::Permitted), missing.is_some_and(|list| list.is_empty()));
         let policy = eviction_policy(&readings.info) == Some("noeviction");
-        prop_assert_eq!(has(|kind| matches!(kind, FindingKind::NeverEvicts)), policy);
+        prop_assert_eq!(has(&findings, Code::NeverEvicts), policy);
     }
 }

@@ -19,7 +19,8 @@ fn measure(nodes: usize) -> Criteria {
 }
 
 fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> ExaminedNode {
-    let (mut identity, mut examination) = (Identity::default(), Examination::new(vec![FindingKind::Durable]));
+    let (mut identity, mut examination) =
+        (Identity::default(), Examination::new(vec![Code::Durable.good("writes to disk before it answers")]));
     change(&mut identity, &mut examination);
     ExaminedNode {
         address: format!("n{number}").into(),
@@ -153,16 +154,14 @@ fn transient_failure_is_a_warning() {
 fn control_characters_from_nodes_are_escaped() {
     let evil = "\u{1b}[2J\u{9b}\r\n\t".to_owned();
     let error = NodeError::without_effect(&"n1".into(), NodeErrorKind::NotReady, evil.clone());
-    let kinds = vec![
-        FindingKind::Version { version: evil.clone() },
-        FindingKind::Evicts { policy: evil.clone(), maxmemory: 1 },
-        FindingKind::Unreadable { what: vec!["save".to_owned()], reason: evil.clone() },
-        FindingKind::Other { severity: Severity::Note, what: evil.clone(), advice: None },
-        FindingKind::NotPermitted { user: evil.clone(), missing: Vec::new() },
+    let findings = vec![
+        Finding::version(&evil),
+        Finding::unreadable("save", &evil),
+        Finding::new("other", Severity::Note, &evil),
     ];
     let examined = [
         node(0, |identity, examination| {
-            examination.findings = kinds;
+            examination.findings = findings;
             examination.eviction_policy = Some(evil.clone());
             identity.version = Some(evil.clone());
         }),
@@ -187,7 +186,8 @@ fn too_slow_node_cannot_grant() {
 
 #[test]
 fn disabled_restart_guard_is_reported() {
-    let examined = [node(0, |_, seen| seen.findings.push(FindingKind::IndependentMaster))];
+    let examined =
+        [node(0, |_, seen| seen.findings.push(Code::IndependentMaster.good("independent master")))];
     for restart_guard in [true, false] {
         let findings = judge(&examined, Criteria { restart_guard, ..measure(1) });
         assert_eq!(findings.iter().any(|found| found.to_string().contains("guard is off")), !restart_guard);

@@ -173,7 +173,7 @@ fn uncertain_clock_neither_passes_nor_fails() {
 fn evenly_split_clocks_blame_neither_side() {
     let ties = |offsets: &[i64]| {
         let found = findings::judge(&exact(offsets), criteria(offsets.len() + 1));
-        found.iter().filter(|finding| finding.advice().as_deref() == Some(TIE_ADVICE)).count()
+        found.iter().filter(|finding| finding.advice() == Some(TIE_ADVICE)).count()
     };
 
     for far in [80_000, 800_000] {
