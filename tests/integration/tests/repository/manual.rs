@@ -4,7 +4,6 @@
 //! (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/commands/man/codes.rs`) and
 //! rights of the Redis user (`tests/integration/tests/stores/redis_node/permissions.rs`).
 
-use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -87,17 +86,6 @@ fn every_link_leads_to_a_file_and_a_heading() {
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
-/// A link to a repeated heading leads to its first occurrence, which each release changes.
-#[test]
-fn changelog_repeats_no_heading() {
-    let pages = ["CHANGELOG.md", "docs/changelog-archive.md"];
-    let changelog = pages.map(|page| prose(&root().join(page))).join("\n");
-    let mut anchors = HashSet::new();
-    for heading in changelog.lines().filter(|line| line.starts_with('#')) {
-        assert!(anchors.insert(anchor(heading)), "{heading} needs its version");
-    }
-}
-
 #[test]
 fn every_file_that_is_named_exists() {
     const FOLDERS: [&str; 6] = ["examples/", "docs/", "tests/", "redlock/", "redlock-cli/", ".ci/"];
@@ -174,9 +162,8 @@ fn every_cargo_feature_is_described_and_no_other() {
     }
 }
 
-/// The pages about the code, the tests or old versions. All others in `docs/` are for users.
-const INTERNAL_PAGES: [&str; 5] =
-    ["architecture.md", "changelog-archive.md", "formats.md", "protocol.md", "testing.md"];
+/// The pages about the code or the tests. All others in `docs/` are for users.
+const INTERNAL_PAGES: [&str; 4] = ["architecture.md", "formats.md", "protocol.md", "testing.md"];
 
 /// A source file is hard to read as documentation. Examples are meant to be read as source.
 #[test]
