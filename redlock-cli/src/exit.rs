@@ -94,9 +94,11 @@ impl From<BuildError> for CliError {
     fn from(error: BuildError) -> Self {
         let message = error.to_string();
         match error {
-            BuildError::InitIncomplete { .. } => Self::Unavailable(message),
-            BuildError::NoQuorum { quorum, nodes } => Self::Unavailable(describe_no_quorum(quorum, &nodes)),
-            BuildError::Misconfigured { nodes } => Self::Misconfigured(message + nested_login_hint(&nodes)),
+            BuildError::InitIncomplete { nodes } => Self::Unavailable(with_hints(message, &nodes)),
+            BuildError::NoQuorum { quorum, nodes } => {
+                Self::Unavailable(with_hints(describe_no_quorum(quorum, &nodes), &nodes))
+            }
+            BuildError::Misconfigured { nodes } => Self::Misconfigured(with_hints(message, &nodes)),
             BuildError::Threads(_) => Self::Other(message),
             BuildError::NotBuilt { feature } => Self::Misconfigured(format!(
                 "this redlock was built without {feature}: install it with `cargo install --path redlock-cli --locked --features {feature}`"
@@ -108,7 +110,7 @@ impl From<BuildError> for CliError {
 
 impl From<AcquireError> for CliError {
     fn from(error: AcquireError) -> Self {
-        let message = error.to_string();
+        let message = hints::append(error.to_string(), error.advised_key());
         if error.readiness().is_some_and(|readiness| readiness.needs_people()) {
             // A later attempt would fail too, until a setting is changed.
             return Self::Misconfigured(message);
@@ -142,7 +144,7 @@ impl CliError {
 
     /// The error for a query that these nodes have made fail.
     pub(crate) fn of_nodes(nodes: &[NodeError], message: String) -> Self {
-        let message = message + nested_login_hint(nodes);
+        let message = with_hints(message, nodes);
         let is_transient = nodes.iter().all(|node| node.kind.is_transient());
         if is_transient { Self::Unavailable(message) } else { Self::Misconfigured(message) }
     }
@@ -173,7 +175,6 @@ impl CliError {
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
             log::message(Level::ERROR, self.message());
-            hints::for_text(self.message()).into_iter().for_each(log::info);
         }
         self.exit_code()
     }
@@ -200,6 +201,11 @@ fn describe_no_quorum(quorum: Quorum, failed: &[NodeError]) -> String {
         failed.len(),
         groups.join("; ")
     )
+}
+
+/// Adds how to follow the advice in these errors with the command.
+pub(crate) fn with_hints(message: String, nodes: &[NodeError]) -> String {
+    hints::append(message + nested_login_hint(nodes), nodes.iter().filter_map(NodeError::advised_key))
 }
 
 /// Explains a missing login under another `run` or `elect`, which has removed the password from the

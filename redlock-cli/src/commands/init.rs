@@ -217,7 +217,8 @@ async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
     let reasons: Vec<String> = unreached.iter().map(ToString::to_string).collect();
     let why = format!("nothing was changed: init must reach every node: {}", reasons.join("; "));
     if unreached.iter().all(|error| error.kind.is_transient()) {
-        return Err(CliError::Unavailable(format!("{why}. Start the servers, or correct their addresses")));
+        let message = format!("{why}. Start the servers, or correct their addresses");
+        return Err(CliError::Unavailable(exit::with_hints(message, &unreached)));
     }
-    Err(CliError::Misconfigured(why))
+    Err(CliError::Misconfigured(exit::with_hints(why, &unreached)))
 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::duration::{self, millis, readable};
 use crate::exit::{self, CliError};
+use crate::hints;
 use crate::output;
 use crate::source::Source;
 use progress::ProgressDisplay;
@@ -140,7 +141,7 @@ fn failure(fleet: &FleetState, limit: Duration) -> Option<CliError> {
     let reasons: Vec<&str> = fleet.nodes.iter().filter_map(|node| node.why.as_deref()).collect();
     let message =
         format!("{} nodes can grant after {}: {}", fleet.count(), readable(limit), reasons.join("; "));
-    Some(CliError::Unavailable(message))
+    Some(CliError::Unavailable(hints::append(message, fleet.advised_keys.clone())))
 }
 
 fn to_json(fleet: &FleetState, waited: Duration, limit: Duration, error: Option<&CliError>) -> Value {

@@ -16,9 +16,9 @@ fn run_until(command: &mut Command, text: &str) -> Finished {
     ran
 }
 
-/// Runs a job with the file that the last line of a failure describes.
+/// Runs a job with the file that the hint at the end of a failure describes.
 fn follow_hint(failure: &Finished, url: &str, settings: &str) {
-    let hint = failure.stderr.lines().last().unwrap();
+    let (_, hint) = failure.stderr.rsplit_once("has no flag").unwrap();
     let quoted: Vec<_> = hint.split('`').skip(1).step_by(2).collect();
     let head = quoted.join("\n").replace("URL", url).replace(", ...", "");
 
@@ -49,6 +49,9 @@ fn advice_on_a_client_certificate_works_with_a_list() {
     let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
 
     run_until(redlock(["doctor", "--nodes", &url]).env("REDLOCK_CA_FILE", &ca), HINT);
+    for command in [&["wait"][..], &["init", "--yes"], &["list"], &["elect", "job", "true"]] {
+        run_until(redlock(command).env("REDLOCK_NODES", &url).env("REDLOCK_CA_FILE", &ca), HINT);
+    }
     let failure =
         run_until(redlock(["run", "--nodes", &url, "job", "true"]).env("REDLOCK_CA_FILE", &ca), HINT);
 
@@ -62,6 +65,6 @@ fn advice_on_a_self_signed_certificate_works_with_a_list() {
     let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
     let mut init = redlock(["init", "--yes", "--nodes", &server.tls_url().unwrap()]);
 
-    run_until(init.env("SSL_CERT_FILE", certificates.path("ca.crt")), "set REDLOCK_CA_FILE");
+    run_until(init.env("SSL_CERT_FILE", certificates.path("ca.crt")), "(caFile, REDLOCK_CA_FILE)");
     run_until(init.env("REDLOCK_CA_FILE", certificates.path("server.crt")), "Admitted:").exits(0);
 }

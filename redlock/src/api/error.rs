@@ -91,7 +91,7 @@ impl fmt::Display for UnavailableCause<'_> {
             return write!(f, "{late} ({LATE_POLL_ADVICE})");
         }
         if let Some(readiness) = readiness_of(nodes) {
-            return write!(f, "{readiness}{}", QuarantineAdvice(&readiness));
+            return write!(f, "{readiness}{}", QuarantineAdvice::of(&readiness));
         }
 
         // No node is at fault. If there are no votes at all, the call spent its whole wait limit
@@ -115,30 +115,45 @@ impl fmt::Display for UnavailableCause<'_> {
     }
 }
 
-/// Suggests which settings to change if a quarantine is unusually long, or blocks the only node.
-struct QuarantineAdvice<'a>(&'a Readiness);
+/// The setting to change if a quarantine is unusually long, or blocks the only node.
+#[derive(PartialEq, Eq)]
+enum QuarantineAdvice {
+    None,
+    ShortenTtls,
+    TurnGuardOff,
+}
 
-impl fmt::Display for QuarantineAdvice<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl QuarantineAdvice {
+    fn of(readiness: &Readiness) -> Self {
         /// More than the drift allowance that is added to a quarantine with the default settings.
         const MARGIN: Duration = Duration::from_secs(2);
-        let quarantines = self.0.obstacles.iter().filter_map(|obstacle| match obstacle.kind {
+        let quarantines = readiness.obstacles.iter().filter_map(|obstacle| match obstacle.kind {
             ObstacleKind::Quarantined { left, .. } => Some(left),
             _ => None,
         });
         match quarantines.max() {
-            Some(left) if left > DEFAULT_MAX_TTL.get() + MARGIN => {
-                write!(f, ". A quarantine lasts for maxExpiration, which max_ttl or a long TTL raises, so keep both short; {TTL_ADVICE}")
-            }
+            Some(left) if left > DEFAULT_MAX_TTL.get() + MARGIN => Self::ShortenTtls,
             // The quarantine has elapsed, so something else must be blocking the node, such as
             // missing replicas.
-            Some(Duration::ZERO) => Ok(()),
+            Some(Duration::ZERO) => Self::None,
             // Give this advice only for a store with markers. Other stores are quarantined even
             // without the restart guard.
-            Some(_) if self.0.quorum.nodes() == 1 && self.0.has_guarded_node() => f.write_str(
+            Some(_) if readiness.quorum.nodes() == 1 && readiness.has_guarded_node() => Self::TurnGuardOff,
+            _ => Self::None,
+        }
+    }
+}
+
+impl fmt::Display for QuarantineAdvice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::None => Ok(()),
+            Self::ShortenTtls => {
+                write!(f, ". A quarantine lasts for maxExpiration, which max_ttl or a long TTL raises, so keep both short; {TTL_ADVICE}")
+            }
+            Self::TurnGuardOff => f.write_str(
                 ". If a second holder after a restart is harmless, give all clients restartGuard = false (in Rust: restart_guard(false))",
             ),
-            _ => Ok(()),
         }
     }
 }
@@ -487,6 +502,20 @@ impl AcquireError {
             Self::Unavailable { nodes, .. } => readiness_of(nodes),
             _ => None,
         }
+    }
+
+    /// As [`NodeError::advised_key`](crate::node::NodeError::advised_key), for the advice in this
+    /// error.
+    pub fn advised_key(&self) -> Option<&'static str> {
+        let readiness = self.readiness()?;
+        if QuarantineAdvice::of(&readiness) == QuarantineAdvice::TurnGuardOff {
+            return Some("restartGuard");
+        }
+
+        readiness.obstacles.iter().find_map(|obstacle| match &obstacle.kind {
+            ObstacleKind::Failed(error) => error.advised_key(),
+            _ => None,
+        })
     }
 }
 

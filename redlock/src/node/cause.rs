@@ -31,6 +31,9 @@ pub(crate) enum Cause {
     SilentHandshake,
     /// The server has closed a new connection or sent nonsense, as if only one side used TLS.
     SchemeInDoubt,
+    /// As [`SchemeInDoubt`](Self::SchemeInDoubt), on a server with TLS that may instead require a
+    /// client certificate.
+    SchemeOrCertificateInDoubt,
     /// The server has replied to a TLS handshake in plain text.
     PlainText,
     /// The server's first replies have no ids in the right places. One misplaced reply looks the
@@ -39,6 +42,8 @@ pub(crate) enum Cause {
     /// The server has closed every connection right after the TLS handshake, as it does if it
     /// rejects the client's certificate.
     CertificateInDoubt,
+    /// The server has rejected the client's certificate, or requires one.
+    CertificateRejected,
 
     /// The server runs, but cannot serve now.
     CannotServe,
@@ -63,6 +68,10 @@ pub(crate) enum Cause {
     ClusterDown,
     /// The server is no member of any Cluster.
     NoCluster,
+    /// The restart guard cannot work on this server, which is sharded or has no ids.
+    Unguardable,
+    /// The node's clients use another quorum of the same nodes.
+    OtherQuorum,
 
     /// The name belongs to another program or prefix, and has no lock.
     ForeignName,
@@ -146,7 +155,26 @@ impl Cause {
 
     /// Whether only one side may be using TLS.
     pub(crate) fn doubts_scheme(self) -> bool {
-        matches!(self, Self::SilentHandshake | Self::SchemeInDoubt | Self::PlainText | Self::Unmatched)
+        matches!(
+            self,
+            Self::SilentHandshake
+                | Self::SchemeInDoubt
+                | Self::SchemeOrCertificateInDoubt
+                | Self::PlainText
+                | Self::Unmatched
+        )
+    }
+
+    /// The key of the configuration file that the advice for this cause names.
+    pub(crate) fn advised_key(self) -> Option<&'static str> {
+        match self {
+            Self::SchemeOrCertificateInDoubt | Self::CertificateInDoubt | Self::CertificateRejected => {
+                Some("certFile")
+            }
+            Self::Unguardable => Some("restartGuard"),
+            Self::OtherQuorum => Some("quorum"),
+            _ => None,
+        }
     }
 }
 

@@ -131,6 +131,13 @@ impl NodeError {
         self.cause == Cause::LoginRequired
     }
 
+    /// The key of the configuration file that the error advises setting, such as
+    /// `certFile`, if no environment variable can set it. A program with its own settings can then
+    /// tell its users where that key goes.
+    pub fn advised_key(&self) -> Option<&'static str> {
+        self.cause.advised_key()
+    }
+
     /// Creates an error for a request that has certainly not taken effect.
     pub fn without_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self::new(node, kind, Effect::None, detail.into()).with_guessed_cause()

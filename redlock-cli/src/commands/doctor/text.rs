@@ -26,7 +26,7 @@ pub(super) fn report(report: &Report, ignored: &[String], colours: Colours, widt
     for code in ignored {
         text = text.replace(&format!(" [{code}]\n"), &format!(" [{code}] (ignored)\n"));
     }
-    for hint in hints::for_text(&text) {
+    for hint in hints::for_keys(advised_keys(report)) {
         text.extend(["note     ", &hint, "\n"]);
     }
 
@@ -49,6 +49,15 @@ pub(super) fn report(report: &Report, ignored: &[String], colours: Colours, widt
         painted.push('\n');
     }
     painted
+}
+
+/// The keys of the configuration file that the report advises.
+fn advised_keys(report: &Report) -> Vec<&'static str> {
+    let mut keys = hints::advised_keys(report);
+    if super::has(report, codes::QUEUE_FAILS) {
+        keys.push("waitQueue");
+    }
+    keys
 }
 
 /// The advice that is one long command for a shell.

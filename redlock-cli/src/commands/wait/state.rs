@@ -8,6 +8,7 @@ use redlock::preflight::{Finding, Report, RestartEffect, Severity};
 use redlock::{Obstacle, ObstacleKind, Readiness};
 
 use crate::commands::doctor::codes;
+use crate::hints;
 
 pub(super) struct FleetState {
     pub(super) nodes: Vec<NodeState>,
@@ -15,6 +16,8 @@ pub(super) struct FleetState {
     pub(super) refusal: Option<String>,
     /// The finding that two nodes are one server. It passes if a host name is stale.
     pub(super) same_server: Option<String>,
+    /// The keys of the configuration file that the nodes' errors advise.
+    pub(super) advised_keys: Vec<&'static str>,
     /// Risks of a restart that waiting does not remove.
     pub(super) warnings: Vec<String>,
 }
@@ -78,6 +81,7 @@ impl FleetState {
             );
         }
 
+        let advised_keys = hints::advised_keys(report);
         let same_server = report.findings().iter().find(|found| found.code() == codes::SAME_SERVER);
         Self {
             same_server: same_server.map(Finding::to_string),
@@ -85,7 +89,10 @@ impl FleetState {
                 .iter()
                 .map(|node| NodeState::new(node.as_ref(), report, &readiness, is_changing))
                 .collect(),
-            refusal: readiness.needs_people().then(|| readiness.to_string()),
+            refusal: readiness
+                .needs_people()
+                .then(|| hints::append(readiness.to_string(), advised_keys.clone())),
+            advised_keys,
             warnings: warnings.into_iter().map(str::to_owned).collect(),
         }
     }

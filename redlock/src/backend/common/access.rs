@@ -56,7 +56,7 @@ impl Access {
         let Some(scheme) = self.likely_scheme else { return failure };
 
         let advice = if self.greeting.is_some() {
-            format!("if this port has TLS, write {scheme}:// or set caFile")
+            format!("if this port has TLS, write {scheme}:// or set caFile (REDLOCK_CA_FILE)")
         } else if is_ensemble(scheme) {
             format!(
                 "if this is a member of the ensemble, list all members in one URL, without spaces: \

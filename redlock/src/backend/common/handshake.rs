@@ -30,8 +30,8 @@ const MEANINGS: &[(&[&str], &str)] = &[
     ),
     (
         &["CaUsedAsEndEntity"],
-        "the server presented a self-signed certificate or a CA certificate; add it to caFile, or \
-         issue one for the server",
+        "the server presented a self-signed certificate or a CA certificate; add it to the trusted \
+         ones (caFile, REDLOCK_CA_FILE), or issue one for the server",
     ),
     (&["UnsupportedCertVersion"], "a certificate has X.509 version 1; issue it again as version 3"),
     (
@@ -40,6 +40,11 @@ const MEANINGS: &[(&[&str], &str)] = &[
          server's own is valid; renew the chain in the server's certificate file",
     ),
     (&["NotValidYet", "not valid yet"], "the server's certificate is not valid yet; compare the clocks"),
+    (&["Expired", "certificate expired"], "the server's certificate has expired"),
+];
+
+/// As [`MEANINGS`], for the alerts with which a server rejects this client's certificate.
+const REJECTIONS: &[(&[&str], &str)] = &[
     (
         &["alert: CertificateExpired", "AlertReceived(CertificateExpired"],
         "the certificate of this client, or one that has issued it, has expired (certFile)",
@@ -49,7 +54,6 @@ const MEANINGS: &[(&[&str], &str)] = &[
         "the server does not accept this client's certificate (certFile) for this purpose; issue it \
          with the extended key usage clientAuth",
     ),
-    (&["Expired", "certificate expired"], "the server's certificate has expired"),
     (
         &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA", "alert: DecryptError"],
         "the server requires a trusted client certificate (certFile, keyFile) that allows clientAuth",
@@ -61,6 +65,10 @@ pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
     let has_any = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
     let failure = |reason: &str| Failure::new(kind, reason).about("TLS failed");
 
+    // The names of some alerts contain those of this client's own errors, so they come first.
+    if let Some((_, meaning)) = REJECTIONS.iter().find(|(parts, _)| has_any(parts)) {
+        return failure(meaning).with_cause(Cause::CertificateRejected);
+    }
     if let Some((_, meaning)) = MEANINGS.iter().find(|(parts, _)| has_any(parts)) {
         return failure(meaning);
     }

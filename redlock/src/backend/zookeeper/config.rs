@@ -94,7 +94,7 @@ pub enum ZooKeeperConfigError {
         expected: &'static str,
     },
     /// TLS was requested without any trusted certificate authorities.
-    #[error("TLS needs a file with the certificates of the authorities to trust (caFile)")]
+    #[error("TLS needs a file with the certificates of the authorities to trust (caFile, REDLOCK_CA_FILE)")]
     TlsWithoutCa,
     /// A client certificate without its key, or a key without its certificate.
     #[error("a client certificate needs both a certificate file and a key file")]

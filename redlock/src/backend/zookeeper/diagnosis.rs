@@ -97,11 +97,14 @@ async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Dia
             return no_session("it is starting, or has no leader", Cause::CannotServe).into();
         }
         Load::Unknown if !dialer.was_accepted() => {
-            let question = match dialer.access.tls {
-                Some(_) => "Does it require a client certificate (certFile, keyFile)?",
-                None => "Is it ZooKeeper without TLS? With TLS, write zookeepers://",
+            let (question, cause) = match dialer.access.tls {
+                Some(_) => (
+                    "Does it require a client certificate (certFile, keyFile)?",
+                    Cause::SchemeOrCertificateInDoubt,
+                ),
+                None => ("Is it ZooKeeper without TLS? With TLS, write zookeepers://", Cause::SchemeInDoubt),
             };
-            no_session(&format!("{LIMIT_QUESTION} {question}"), Cause::SchemeInDoubt)
+            no_session(&format!("{LIMIT_QUESTION} {question}"), cause)
         }
         _ => no_session(LIMIT_QUESTION, Cause::ConnectionLimit),
     };

@@ -225,6 +225,7 @@ pub(crate) fn cause_of(text: &str) -> Cause {
         Some("NOPERM") => Cause::NoPermission,
         Some("NOREPLICAS") => Cause::NoReplicas,
         Some("CLUSTERDOWN") => Cause::ClusterDown,
+        Some("CROSSSLOT") => Cause::Unguardable,
         Some("DENIED") => Cause::ProtectedMode,
         Some("max number of clients") => Cause::ConnectionLimit,
         Some(NO_PASSWORD) => Cause::UnusedPassword,

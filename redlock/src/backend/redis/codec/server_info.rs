@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::backend::common::failure::Failure;
-use crate::node::{Identity, Incarnation, NodeErrorKind};
+use crate::node::{Cause, Identity, Incarnation, NodeErrorKind};
 
 /// The oldest version that is accepted.
 const MIN_VERSION: (u32, u32) = (6, 0);
@@ -101,7 +101,8 @@ impl Server {
         Err(unsupported(format!(
             "the server's INFO has no {field}, so the restart guard cannot detect a restart or failover; if \
              you can accept a lock being granted twice, use it as the only node with restartGuard = false"
-        )))
+        ))
+        .with_cause(Cause::Unguardable))
     }
 
     /// Whether one script may access the keys of several locks. That rules out Cluster members, and

@@ -46,7 +46,7 @@ pub enum RedisConfigError {
     /// The URL has extra text after the database.
     #[error(
         "a Redis URL takes no {part}; remove it. Write rediss:// for TLS, and /2 for database 2. Certificates \
-         are always verified: name a private authority or a self-signed certificate in caFile"
+         are always verified: name a private authority or a self-signed certificate in caFile (REDLOCK_CA_FILE)"
     )]
     Trailing {
         /// `query (?)` or `fragment (#)`.

@@ -106,6 +106,7 @@ pub(crate) fn error(
     let error = NodeError::new(&nodes[node].address().into(), kind, effect, detail);
     match rejection {
         Rejection::Unchecked | Rejection::Unjudged => error.with_cause(Cause::Unvetted),
+        Rejection::Foreign(mismatch) => error.with_cause(cause_of(mismatch)),
         _ => error,
     }
 }
@@ -128,6 +129,13 @@ fn clock_problem(purpose: Purpose, state: String, for_votes: &str) -> (NodeError
 /// The kind of error for a mismatch. One that ends by itself only makes the node "not ready".
 pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
     if mismatch.is_transient() { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
+}
+
+pub(crate) fn cause_of(mismatch: ConfigMismatch) -> Cause {
+    match mismatch {
+        ConfigMismatch::Size { theirs, ours, .. } if theirs == ours => Cause::OtherQuorum,
+        _ => Cause::of_kind(kind_of(mismatch)),
+    }
 }
 
 /// The error detail for a node that turns out to be the same server as the node at address `first`.

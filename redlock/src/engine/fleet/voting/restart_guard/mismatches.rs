@@ -106,5 +106,6 @@ impl RestartGuardState {
         };
 
         NodeError::not_applied(address, rejection::kind_of(mismatch), detail)
+            .with_cause(rejection::cause_of(mismatch))
     }
 }
