@@ -21,9 +21,6 @@ struct Command {
     /// Put the chapter into this document, between its marks
     #[arg(long, global = true, value_name = "DOCUMENT")]
     write: Option<PathBuf>,
-    /// Ignored; accepted for compatibility
-    #[arg(long, global = true, hide = true)]
-    without_peers: bool,
 }
 
 #[derive(Subcommand)]
@@ -102,7 +99,7 @@ const ALL: [(&str, &str); 14] = [
 ];
 
 pub fn main() -> Result<()> {
-    let Command { what, write, .. } = Command::parse();
+    let Command { what, write } = Command::parse();
     match &what {
         What::ContentionClient(options) => return contention::client::run(options),
         What::FailoverCandidate(options) => return failover::candidate::run(options),

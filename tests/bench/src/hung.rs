@@ -29,9 +29,6 @@ pub struct Effort {
     /// Numbers of concurrent tasks, each with its own names
     #[arg(long, value_delimiter = ',', default_value = "1", value_parser = clap::value_parser!(u16).range(1..))]
     pub tasks: Vec<u16>,
-    /// Ignored; accepted for compatibility
-    #[arg(long = "for", hide = true)]
-    pub length: Option<String>,
 }
 
 /// Longer than any pause between attempts to connect, and setting up.

@@ -18,9 +18,6 @@ pub struct Effort {
     /// Tasks that each take the lock once
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     pub tasks: u32,
-    /// Ignored; accepted for compatibility
-    #[arg(long, hide = true)]
-    pub waiters: Option<u32>,
     /// Handoffs before other processes get their turn
     #[arg(long, value_delimiter = ',', default_value = "128,64")]
     pub handoffs: Vec<u32>,

@@ -39,7 +39,7 @@ fn check_chapter(benchmark: &str, texts: &[&str]) {
     let mut all = documents().into_iter().map(|path| fs::read_to_string(path).unwrap());
     let before = all.find(|text| marks(benchmark).part(text).is_ok()).unwrap();
     fs::write(&path, marks(benchmark).replace(&before, "").unwrap()).unwrap();
-    bench(&["all", "--quick", benchmark, "--without-peers", "--write", path.to_str().unwrap()]);
+    bench(&["all", "--quick", benchmark, "--write", path.to_str().unwrap()]);
     let after = fs::read_to_string(&path).unwrap();
     assert_eq!(written_by_people(&after), written_by_people(&before));
     let chapter = marks(benchmark).part(&after).unwrap();

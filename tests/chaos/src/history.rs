@@ -61,7 +61,7 @@ impl History {
 }
 
 /// The configuration of a run.
-#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Run {
     pub command: String,
     /// The seed of all random choices.
@@ -81,28 +81,22 @@ pub struct Run {
     /// The longest TTL in milliseconds, which is also the length of a quarantine.
     pub max_ttl_millis: u64,
     /// The resolution of the nodes' TTLs, in milliseconds.
-    #[serde(default)]
     pub granularity_millis: u64,
     pub without: Vec<String>,
-    #[serde(default)]
     pub workload: Workload,
     /// A run with fewer handovers under faults is inconclusive.
-    #[serde(default)]
     pub min_handovers: usize,
     /// The time from the start to the signal that ended the run early, in milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub interrupted_after_millis: Option<u64>,
     /// The end of the run, on the clock of the events. A wait for a hold that never comes leaves no
     /// event.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<u64>,
     /// Whether SIGTERM or SIGHUP ended the run.
-    #[serde(default)]
     pub is_terminated: bool,
-    #[serde(default)]
     pub omissions: Vec<Omission>,
     /// The expected length of a run that leaves no fault out, in milliseconds.
-    #[serde(default)]
     pub complete_length_millis: u64,
 }
 
@@ -118,7 +112,7 @@ impl Run {
 }
 
 /// The kind of clients in a run.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Workload {
     /// The tool's own workers, which use this library.
@@ -129,8 +123,7 @@ pub enum Workload {
 }
 
 /// The observations of a program that are no events.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 pub struct ProgramRun {
     /// The number of clients that connected to a node.
     pub connected: usize,
@@ -146,9 +139,6 @@ pub struct ProgramRun {
     pub commands: Option<usize>,
     /// Whether a signal ended `--check`.
     pub is_check_interrupted: bool,
-    /// Whether a fault needs [`RunEvent::TookEffect`] to count. Histories of earlier versions lack
-    /// that event.
-    pub confirms_faults: bool,
     /// Whether the program has sent `valid`.
     pub reports_validity: bool,
     /// The greatest value of `valid`.

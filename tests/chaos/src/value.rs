@@ -47,8 +47,6 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let unit = if is_bare_number { "s" } else { "" };
 
     let duration = parse_duration(&format!("{text}{unit}"))
-        // Released versions accept further units, such as `2w` and `5millis`.
-        .or_else(|error| humantime::parse_duration(&text).or(Err(error)))
         .map_err(|error| format!("{error}, or a number of seconds"))?;
     if duration > MAX_DURATION {
         return Err("expected at most 365 days".to_owned());
@@ -71,16 +69,8 @@ mod tests {
             assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
 
-        for text in ["", ".", "-1", "30s1", "4x", "366d"] {
+        for text in ["", ".", "-1", "30s1", "4x", "2w", "366d"] {
             assert!(duration(text).unwrap_err().starts_with("expected"), "{text}");
-        }
-    }
-
-    #[test]
-    fn released_durations_keep_their_meaning() {
-        for text in ["0", "5M", "1.5h", "1m 30s", "2w", "1month2days", "0.5y", "5millis", "7usec", "9nanos"] {
-            let released = humantime::parse_duration(&text.to_lowercase()).unwrap();
-            assert_eq!(duration(text), Ok(released), "{text}");
         }
     }
 }

@@ -284,7 +284,6 @@ impl<'a> Program<'a> {
             wipes_majority: plan.scope == Scope::Majority && plan.kinds.iter().any(|kind| kind.loses_data()),
             commands: self.commands.count(),
             is_check_interrupted: false,
-            confirms_faults: true,
             reports_validity: self.copies.reports_validity(),
             max_validity_millis: millis(self.copies.max_validity()),
             is_ttl_fitted: plan.ttl != self.session.options.ttl(),

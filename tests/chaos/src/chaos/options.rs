@@ -31,8 +31,6 @@ const BASIC_FAULTS: [FaultKind; 9] = [
 const MIN_HANDOVERS: usize = 20;
 /// The length of a run without --for. A program may need longer.
 pub(super) const DEFAULT_LENGTH: Duration = Duration::from_secs(60);
-/// Released versions drew smaller seeds. With --for, those keep their schedules.
-const FIRST_CHECKLIST_SEED: u64 = 1 << 32;
 
 const KINDS: &str = "\
 The faults to inject, separated by commas
@@ -90,8 +88,6 @@ pub struct Options {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// The seed of the fault schedule [default: random]
-    ///
-    /// With --for, a seed below 2^32 has only random faults, in the order of earlier versions.
     #[arg(long, value_parser = Lenient(str::parse::<u64>))]
     pub seed: Option<u64>,
     /// The minimum number of handovers under faults for a conclusive run [default: 20]
@@ -267,18 +263,11 @@ impl Options {
     }
 
     pub(super) fn draw_seed(&self) -> u64 {
-        let first = if self.has_program() { FIRST_CHECKLIST_SEED } else { 0 };
-        self.seed.unwrap_or_else(|| first + u64::from(rand::random::<u32>()))
+        self.seed.unwrap_or_else(|| rand::random::<u32>().into())
     }
 
     pub(super) fn course(&self) -> Course {
-        if self.length.is_none() {
-            return Course::Complete;
-        }
-
-        let has_released_seed = self.seed.is_some_and(|seed| seed < FIRST_CHECKLIST_SEED);
-        let has_released_faults = !self.faults.concat().contains(&Faults::One(FaultKind::ClientStop));
-        if has_released_seed && has_released_faults { Course::Replay } else { Course::Limited }
+        if self.length.is_some() { Course::Limited } else { Course::Complete }
     }
 
     pub(super) fn kinds(&self, fleet: &dyn Fleet) -> Result<Vec<FaultKind>, String> {
@@ -492,16 +481,6 @@ pub(super) mod tests {
             let ttl = parse(&[option, "--", "program"]).fitted_ttl(Duration::from_millis(validity));
             assert_eq!(ttl, expected.map(Duration::from_millis), "{option}, valid {validity}");
         }
-    }
-
-    #[test]
-    fn only_a_released_command_is_replayed() {
-        assert_eq!(parse(&["--seed=7", "--", "program"]).course(), Course::Complete);
-        assert_eq!(parse(&["--seed=7", "--for=9", "--", "program"]).course(), Course::Replay);
-
-        let first = parse(&["--for=9", "--", "program"]);
-        let repeated = parse(&["--for=9", "--seed", &first.draw_seed().to_string(), "--", "program"]);
-        assert_eq!([first.course(), repeated.course()], [Course::Limited; 2]);
     }
 
     #[test]

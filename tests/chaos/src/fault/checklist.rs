@@ -35,9 +35,6 @@ pub(crate) enum Course {
     Complete,
     /// The checklist comes first, and random faults fill the rest of the plan's length.
     Limited,
-    /// The random schedule takes the plan's length, as in released versions. One graceful stop
-    /// follows.
-    Replay,
 }
 
 /// The view of the run that the checklist needs.
@@ -117,7 +114,6 @@ impl<'a> Checklist<'a> {
         let flow = match course {
             Course::Complete => self.run_complete(),
             Course::Limited => self.run_limited(),
-            Course::Replay => self.replay(),
         };
         self.player.finish()?;
 
@@ -164,16 +160,6 @@ impl<'a> Checklist<'a> {
         loop {
             self.add_random_faults()?;
         }
-    }
-
-    fn replay(&mut self) -> Flow {
-        self.player.play_whole_length(&schedule(self.plan));
-        self.check_running()?;
-
-        if self.has(FaultKind::ClientStop) && !self.plan.length.is_zero() {
-            stop_holder(&mut self.player.executor, (2 * self.plan.ttl).min(self.plan.length / 10));
-        }
-        Err(OmissionReason::NoTime)
     }
 
     fn run_all(&mut self) -> Flow {

@@ -141,7 +141,7 @@ pub fn left_out(plan: &Plan, injections: &[Injection]) -> Vec<FaultKind> {
     scheduled.filter(|&kind| injections.iter().all(|injection| injection.kind != kind)).collect()
 }
 
-/// A graceful stop follows the schedule. Drawing it would change the schedules of released seeds.
+/// A graceful stop has to wait for a holder, so the checklist injects it instead of the schedule.
 fn is_scheduled(kind: FaultKind) -> bool {
     kind != FaultKind::ClientStop
 }

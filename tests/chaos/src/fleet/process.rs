@@ -302,7 +302,7 @@ fn actions(info: &str, shim: Option<&Path>) -> Vec<Action> {
 
     let mut actions =
         vec![Kill, Start, StartEmpty, LosePower, Pause, Resume, Flush, Attach, Detach, BackUp, Fill, Free];
-    // Earlier versions cannot change their port at run time.
+    // Before version 7, Redis cannot change its port at run time.
     if major_version(info).is_some_and(|major| major >= 7) {
         actions.extend([Lag, Promote]);
     }

@@ -88,7 +88,6 @@ pub enum ClientEvent {
         hold: HoldId,
         from: u64,
         /// Whether the validity that the program had reported was over.
-        #[serde(default)]
         is_expired: bool,
     },
     /// The tool withheld an `ok` from then until the event's time, which extended the hold.

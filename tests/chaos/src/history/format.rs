@@ -42,15 +42,6 @@ impl History {
 
         Ok(())
     }
-
-    pub fn read(mut from: impl BufRead) -> io::Result<Self> {
-        let mut first_line = String::new();
-        from.read_line(&mut first_line)?;
-
-        let run = serde_json::from_str(&first_line)?;
-        let events = Event::read_lines(from)?;
-        Ok(Self::new(run, events))
-    }
 }
 
 fn write_json_line(value: &impl Serialize, to: &mut impl Write) -> io::Result<()> {

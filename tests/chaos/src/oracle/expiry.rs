@@ -20,7 +20,7 @@ pub(super) fn untested(
         return Some(format!("locks with a TTL above --ttl {}", option_value(ttl)));
     }
 
-    // Histories of earlier versions lack the validity.
+    // A program that has only sent `valid 0` has no validity to outlast.
     let validity = Duration::from_millis(program.max_validity_millis);
     if validity.is_zero() {
         return None;

@@ -34,7 +34,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             "the only node restarts empty, another client holds the lock, \
              and the first holder never learns of it",
         )
-        .source("this library up to 0.2.4, without the restart guard")
+        .source("any renewal that restores a lost key, without the restart guard")
         .nodes(1)
         .patient()
         .kills(&["rival_token"]),

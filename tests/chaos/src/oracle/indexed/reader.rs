@@ -6,17 +6,15 @@ use super::{Added, Effect, Fault, Hold, IndexedHistory, LateWork, Loss, Process,
 use crate::history::{ClientEvent, Event, FaultId, History, HoldId, RunEvent, Workload};
 
 pub(super) fn read(history: &History) -> IndexedHistory<'_> {
-    let confirms_faults =
-        matches!(history.run.workload, Workload::Program(program) if program.confirms_faults);
-    let mut reader = Reader { confirms_faults, ..Reader::default() };
+    let is_program = history.run.workload != Workload::BuiltIn;
+    let mut reader = Reader { is_program, ..Reader::default() };
 
     for event in &history.events {
         match event {
             // The id of a reported hold is unique in the run. The hold can outlive a restart if a
             // daemon reports it.
             Event::Client { client, what: ClientEvent::Started { .. }, .. }
-                if history.run.workload != Workload::BuiltIn
-                    && reader.current_processes.contains_key(client) => {}
+                if is_program && reader.current_processes.contains_key(client) => {}
             Event::Client { at, client, what } => reader.read_client_event(*at, *client, what),
             Event::Run { at, what } => reader.read_run_event(*at, what),
         }
@@ -32,8 +30,8 @@ type AcquisitionKey = (usize, HoldId);
 #[derive(Default)]
 struct Reader<'h> {
     indexed: IndexedHistory<'h>,
-    /// Whether a fault counts only after [`RunEvent::TookEffect`].
-    confirms_faults: bool,
+    /// Whether the clients are a program, whose faults count only after [`RunEvent::TookEffect`].
+    is_program: bool,
     /// The index of each client's latest process.
     current_processes: BTreeMap<usize, usize>,
     /// The name and the start of each acquisition.
@@ -210,7 +208,7 @@ impl<'h> Reader<'h> {
     fn read_run_event(&mut self, at: u64, event: &'h RunEvent) {
         match event {
             RunEvent::Fault { id, kind, target, .. } => {
-                let effect = if self.confirms_faults { Effect::Unseen } else { Effect::Seen };
+                let effect = if self.is_program { Effect::Unseen } else { Effect::Seen };
                 let fault =
                     Fault { id: *id, kind, target: *target, at, healed_at: None, failed: false, effect };
                 self.indexed.faults.push(fault);

@@ -351,28 +351,3 @@ fn the_scope_sets_how_many_nodes_fail_together() {
         assert!(injections.chunk_by(|one, next| one.after == next.after).all(|together| together.len() == 3));
     }
 }
-
-/// The digests are those of version 0.2.4, which had no `client-stop`.
-#[test]
-fn released_seeds_keep_their_schedules() {
-    let names = "kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release,client-stop";
-    let default: Vec<FaultKind> = names.split(',').map(|name| name.parse().unwrap()).collect();
-
-    for (kinds, seconds, scope, expected) in [
-        (&default[..], 2, Scope::Mixed, "ff6b05096f43"),
-        (&default, 10, Scope::Mixed, "2f9c46a55251"),
-        (&default, 2, Scope::Majority, "720edffa5e00"),
-        (&FaultKind::ALL, 2, Scope::Mixed, "0095ac719440"),
-    ] {
-        let ttl = Duration::from_secs(seconds);
-        let mut hash = sha1_smol::Sha1::new();
-        for seed in 0..5 {
-            let plan = Plan { kinds: kinds.to_vec(), ttl, max_ttl: ttl, scope, interval: ttl, ..plan(seed) };
-            for Injection { after, lasts, kind, target, .. } in schedule(&plan) {
-                hash.update(format!("{after:?} {lasts:?} {kind} {target};").as_bytes());
-            }
-        }
-
-        assert!(hash.digest().to_string().starts_with(expected), "{seconds} s, {scope:?}");
-    }
-}

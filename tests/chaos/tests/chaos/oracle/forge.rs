@@ -75,12 +75,25 @@ impl Forge {
         self.client(to, client, ClientEvent::Starved { from: from * MILLI });
     }
 
-    /// Records a fault, and its repair at `healed`.
+    /// Records a fault that takes effect at once, and its repair at `healed`.
     pub(crate) fn fault(&mut self, at: u64, kind: FaultKind, target: Target, healed: Option<u64>) {
+        let id = self.unseen_fault(at, kind, target, healed);
+        self.run(at, RunEvent::TookEffect { id });
+    }
+
+    /// Records a fault without an effect, and returns its id.
+    pub(crate) fn unseen_fault(
+        &mut self,
+        at: u64,
+        kind: FaultKind,
+        target: Target,
+        healed: Option<u64>,
+    ) -> u64 {
         let id = self.events.len() as u64;
         let (kind, detail) = (kind.name().to_owned(), String::new());
         self.run(at, RunEvent::Fault { id, kind, target, detail });
         healed.into_iter().for_each(|healed| self.run(healed, RunEvent::Healed { id }));
+        id
     }
 
     pub(crate) fn verdict(&self) -> Verdict {

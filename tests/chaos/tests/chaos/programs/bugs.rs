@@ -133,7 +133,7 @@ fn a_late_entry_passes_without_valid() {
 /// Runs a leader through the checklist, and expects that it violates a rule.
 #[track_caller]
 fn assert_leader_breaks(rule: &str, options: &str, variant: &str) -> String {
-    let mut run = start(&format!("--seed 4294967296 {options}"), &format!("{variant} --leader"));
+    let mut run = start(options, &format!("{variant} --leader"));
     assert_eq!(status(&run.expect(1, "failed"), rule), "failed");
     run.read("stderr")
 }
@@ -167,7 +167,7 @@ fn stall_that_delays_too_few_writes_is_repeated() {
             { echo SET job foreign NX >&4; read -r _ <&4; } 4<>"/dev/tcp/${node/://}"
         done
         exec python3 "$0" deletes-stale-key --leader"#;
-    let options = "--seed 4294967296 --for 3m --nodes 5 --faults stall,client-kill";
+    let options = "--for 3m --nodes 5 --faults stall,client-kill";
     let mut run = Run::start(options, &["bash", "-c", script, CLIENT], &[]);
 
     run.wait_for_matches(" by DEL)", 2);

@@ -79,7 +79,7 @@ fn loss_of_all_nodes_finds_work_without_a_lock() {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn given_length_begins_with_the_short_faults() {
-    let options = "--seed 4294967296 --nodes 3 --ttl 10s --for 15s --min-handovers 1";
+    let options = "--nodes 3 --ttl 10s --for 15s --min-handovers 1";
     let result = Run::variant(options, "correct-job", 10_000).expect(0, "passed");
 
     assert_eq!(result["faults"]["pause"], 1);

@@ -116,9 +116,7 @@ fn a_starved_client_fails_only_within_a_reported_validity() {
 #[test]
 fn a_handover_counts_only_under_a_fault_that_took_effect() {
     let mut forge = reported(&[hold(0, 10, &[], Some(20)), hold(1, 30, &[], Some(40))], |_| {});
-    program(&mut forge).confirms_faults = true;
-    let id = forge.events.len() as u64;
-    pause_node(&mut forge, 100);
+    let id = forge.unseen_fault(0, FaultKind::Pause, Target::Node(0), Some(100));
     assert_outcome(&forge, Outcome::Inconclusive, "1 fault had no visible effect");
     assert_eq!(forge.verdict().figures.handovers, 0);
     forge.run(50, RunEvent::TookEffect { id });
@@ -258,8 +256,7 @@ fn failed_pause_excuses_only_if_it_took_effect() {
             let forge = reported(&[hold(0, 100, valid, Some(700)), hold(1, 400, &[], Some(450))], |forge| {
                 pause_node(forge, 800);
 
-                let id = forge.events.len() as u64;
-                pause(forge, 0, &[(150, 500)]);
+                let id = forge.unseen_fault(150, FaultKind::ClientPause, Target::Client(0), Some(500));
                 if took_effect {
                     forge.run(160, RunEvent::TookEffect { id });
                 }
