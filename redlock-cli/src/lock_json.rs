@@ -19,7 +19,7 @@ pub(crate) fn summary(lock: &LockView) -> Value {
     json!({
         // A name that is not UTF-8 is escaped here. `name_hex` has its bytes.
         "name": str::from_utf8(lock.name.as_bytes()).map_or_else(|_| lock.name.to_string(), str::to_owned),
-        "name_hex": hex(lock.name.as_bytes()),
+        "name_hex": hex::encode(lock.name.as_bytes()),
         "semaphore": permit.as_ref().map(|(semaphore, _)| semaphore.to_string()),
         "slot": permit.map(|(_, slot)| slot),
         "state": state,
@@ -47,10 +47,6 @@ fn reader(reader: &Holding) -> Value {
         "remaining_ms": reader.remaining.map(millis),
         "votes": reader.votes,
     })
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub(crate) fn holder(holder: &Holder) -> Value {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::duration::{self, millis, readable};
 use crate::exit::CliError;
-use crate::lock_json::{hex, holder};
+use crate::lock_json::holder;
 use crate::table::align;
 
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
@@ -40,7 +40,7 @@ fn period_json(period: &Period) -> Value {
     let name = period.name.as_bytes();
     json!({
         "name": str::from_utf8(name).map_or_else(|_| period.name.to_string(), str::to_owned),
-        "name_hex": hex(name),
+        "name_hex": hex::encode(name),
         "started_by": period.started_by.as_ref().map(holder),
         "length_ms": millis(period.length),
         "elapsed_ms": millis(period.elapsed),

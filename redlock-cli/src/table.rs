@@ -1,20 +1,18 @@
 //! Tables with aligned columns.
 
-/// Aligns the columns, each after two spaces. Lines do not end with spaces.
+use std::io::Write as _;
+
+use tabwriter::TabWriter;
+
+/// Aligns the columns, each after two spaces. Lines do not end with spaces. The caller escapes the
+/// control characters in the cells.
 pub(crate) fn align(rows: &[Vec<String>]) -> String {
-    let count = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..count).map(|column| column_width(rows, column)).collect();
-
-    let mut text = String::new();
+    // Writing to memory cannot fail.
+    let mut writer = TabWriter::new(Vec::new()).minwidth(0);
     for row in rows {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("  {cell:width$}"));
-        text += cells.collect::<String>().trim_end();
-        text.push('\n');
+        let _ = writeln!(writer, "  {}", row.join("\t"));
     }
-    text
-}
+    let table = writer.into_inner().unwrap_or_default();
 
-fn column_width(rows: &[Vec<String>], column: usize) -> usize {
-    let cells = rows.iter().filter_map(|row| row.get(column));
-    cells.map(|text| text.chars().count()).max().unwrap_or(0)
+    String::from_utf8_lossy(&table).lines().flat_map(|line| [line.trim_end(), "\n"]).collect()
 }

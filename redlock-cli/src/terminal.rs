@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 
 use redlock::Readable;
 use rustix::termios::tcgetwinsize;
+use textwrap::{Options, WordSplitter};
 
 /// The meaning of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,31 +79,17 @@ fn escape_line(line: &str) -> String {
     shown
 }
 
-/// Breaks a line between words to fit this width. The new lines begin with the indent.
+/// Breaks a line between words to fit this width. The new lines begin with the indent. A word that
+/// is too long gets a line of its own.
 pub(crate) fn wrap(line: &str, width: Option<usize>, indent: &str) -> String {
-    let width = width.unwrap_or(usize::MAX);
-    let mut done = String::new();
-    let mut rest = line.to_owned();
+    let Some(width) = width else { return line.to_owned() };
 
-    while rest.chars().count() > width {
-        let Some((start, behind)) = split_at_gap(&rest, width, indent.len()) else { break };
-        done += start;
-        done.push('\n');
-        rest = format!("{indent}{}", behind.trim_start());
-    }
-    done + &rest
-}
+    // A label such as `->` stays with its first word, which would gain no room on the next line.
+    let Some((start, _)) = line.char_indices().nth(indent.len() + 1) else { return line.to_owned() };
+    let (label, text) = line.split_at(start);
 
-/// Splits a line at the last space within the width. A word that is too long gets a line of its
-/// own.
-fn split_at_gap(line: &str, width: usize, indent: usize) -> Option<(&str, &str)> {
-    let limit = line.char_indices().nth(width + 1).map_or(line.len(), |(index, _)| index);
-
-    // A gap inside the indent would not shorten the line, and wrapping would never end.
-    let mut gaps = line.match_indices(' ').map(|(gap, _)| gap).filter(|&gap| gap > indent);
-    let first = gaps.next()?;
-    let gap = gaps.rfind(|&gap| gap < limit).unwrap_or(first);
-    line.split_at_checked(gap)
+    let options = Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    textwrap::fill(text, options.initial_indent(label).subsequent_indent(indent))
 }
 
 #[cfg(test)]
@@ -124,5 +111,14 @@ mod tests {
         assert_eq!(wrap(&long, Some(40), text), long);
         assert_eq!(wrap(&format!("{long} b"), Some(40), text), format!("{long}\n{text}b"));
         assert_eq!(wrap(&advice, None, text), advice);
+    }
+
+    #[test]
+    fn options_and_labels_are_not_split() {
+        assert_eq!(wrap("use --max-ttl", Some(10), ""), "use\n--max-ttl");
+        assert_eq!(
+            wrap("  -> /var/lock/redlock is full", Some(10), "     "),
+            "  -> /var/lock/redlock\n     is\n     full"
+        );
     }
 }

@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::Path;
 
+use pulldown_cmark::{Event, Parser, Tag};
+
 use super::{Usage, shell};
 
 pub(super) fn usages() -> Vec<Usage> {
@@ -17,13 +19,11 @@ fn in_page(path: &Path) -> Vec<Usage> {
     let text = fs::read_to_string(path).unwrap();
     let page = path.file_name().unwrap().to_string_lossy();
     let mut usages = Vec::new();
-    let mut block: Option<String> = None;
-    for line in text.lines() {
-        match (&mut block, line.trim_start().starts_with("```")) {
-            (None, true) => block = Some(String::new()),
-            (Some(_), true) => usages.extend(in_block(&page, &block.take().unwrap())),
-            (Some(block), false) => *block += &format!("{line}\n"),
-            (None, false) => usages.extend(in_prose(&page, line)),
+    for (event, range) in Parser::new(&text).into_offset_iter() {
+        match event {
+            Event::Start(Tag::CodeBlock(_)) => usages.extend(in_block(&page, &text[range])),
+            Event::Code(code) => usages.extend(mention(&page, &code)),
+            _ => {}
         }
     }
     usages
@@ -52,11 +52,7 @@ fn is_pattern(line: &str) -> bool {
 }
 
 /// Inline code that begins with the command.
-fn in_prose(page: &str, line: &str) -> Vec<Usage> {
-    let code = line.split('`').skip(1).step_by(2);
-    let usages = code.filter_map(|code| {
-        let words = shell::split(code.strip_prefix("redlock ")?);
-        (!words.is_empty()).then(|| Usage { at: format!("{page}: {code}"), words, is_whole: false })
-    });
-    usages.collect()
+fn mention(page: &str, code: &str) -> Option<Usage> {
+    let words = shell::split(code.strip_prefix("redlock ")?);
+    (!words.is_empty()).then(|| Usage { at: format!("{page}: {code}"), words, is_whole: false })
 }

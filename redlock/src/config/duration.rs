@@ -1,4 +1,6 @@
 //! Parses durations, for the configuration and the command line.
+//!
+//! `humantime` has another grammar: it refuses `.5s`, `30S` and `0.333d`, and reads `3 0s` as 30 s.
 
 use std::time::Duration;
 
@@ -144,6 +146,7 @@ mod tests {
             ("0.1s", 100_000_000),
             ("1m30s", 90_000_000_000),
             ("1d2h3m4s5ms6us7ns", 93_784_005_006_007),
+            ("0.333d", 28_771_200_000_000),
             ("0.9ns", 0),
             ("0.0000000019999999999999999999999999999999999999999999999s", 1),
         ] {

@@ -60,7 +60,8 @@ impl OwnerToken {
         self.0.starts_with(TOMBSTONE_PREFIX)
     }
 
-    /// The characters of [`OwnerToken::to_hex`].
+    /// The characters of [`OwnerToken::to_hex`]. Every acquire and release needs them, and the
+    /// crate `hex` takes about twice the instructions, both to write and to read them.
     pub(crate) fn hex(&self) -> [u8; 2 * Self::BYTES] {
         /// The two digits of each byte.
         static HEX_PAIRS: [[u8; 2]; 256] = {

@@ -9,7 +9,9 @@
 //! The sets only grow, so copies merge without versions. The other two lines are never copied.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+use std::fmt;
+
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Older sets are dropped. A marker refuses their clients anyway.
 const MAX_SETS: usize = 3;
@@ -64,17 +66,11 @@ impl Members {
     }
 }
 
-/// Escapes blanks and every byte that is not printable ASCII.
+/// Escapes blanks, `%` and every byte that is not printable ASCII.
 fn escape(address: &str) -> String {
-    let mut escaped = String::with_capacity(address.len());
-    for byte in address.bytes() {
-        if byte.is_ascii_graphic() && byte != b'%' {
-            escaped.push(char::from(byte));
-        } else {
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+
+    utf8_percent_encode(address, ESCAPED).to_string()
 }
 
 /// The roster of one fleet.
@@ -266,6 +262,17 @@ mod tests {
         let text = "1 000000000000feed\nset 0 2 /run/a%20b%0A a:1 b:1\nplan 1 1 a:1\noutside 1";
         assert_eq!(one.to_string(), text);
         assert_eq!(Roster::parse(text.as_bytes()), Some(one));
+    }
+
+    #[test]
+    fn every_character_has_a_stable_stored_form() {
+        // These characters contain every byte that UTF-8 can have.
+        for character in ('\0'..'\u{800}').chain(('\u{800}'..=char::MAX).step_by(0x800)) {
+            let text = character.to_string();
+            let escaped: String = text.bytes().map(|byte| format!("%{byte:02X}")).collect();
+            let is_plain = character.is_ascii_graphic() && character != '%';
+            assert_eq!(&escape(&text), if is_plain { &text } else { &escaped });
+        }
     }
 
     #[test]

@@ -47,8 +47,8 @@
 //!
 //! | nodes | `tls` | `tls-aws-lc-rs` | `tls-no-provider` |
 //! |---|---|---|---|
-//! | Redis, etcd | ring | aws-lc-rs | ring |
-//! | memcached | ring | aws-lc-rs | none |
+//! | Redis | ring | aws-lc-rs | ring |
+//! | etcd, memcached | ring | aws-lc-rs | none |
 //! | ZooKeeper | ring and aws-lc-rs | aws-lc-rs | aws-lc-rs |
 //!
 //! Only a ZooKeeper node installs a provider (the feature's), and only if none exists. The program

@@ -2,31 +2,16 @@
 
 use std::time::Duration;
 
-use console::measure_text_width;
+use textwrap::{Options, WordSplitter};
 
 /// The width at which sentences wrap.
 const WIDTH: usize = 100;
 
 /// Breaks a text that starts at a column into lines with that indent.
 pub(crate) fn wrap(text: &str, indent: usize) -> String {
-    let mut wrapped = String::new();
-    let mut column = indent;
-
-    for word in text.split(' ') {
-        let width = measure_text_width(word);
-        let follows_word = column > indent;
-        if follows_word && column + 1 + width > WIDTH {
-            wrapped += &format!("\n{:indent$}", "");
-            column = indent;
-        } else if follows_word {
-            wrapped.push(' ');
-            column += 1;
-        }
-
-        wrapped += word;
-        column += width;
-    }
-    wrapped
+    let width = WIDTH.saturating_sub(indent);
+    let options = Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    textwrap::wrap(text, options).join(&format!("\n{:indent$}", ""))
 }
 
 /// A duration with about three digits.

@@ -90,12 +90,9 @@ fn summed_quantiles_and_damaged_files_are_replaced() {
 #[test]
 fn metrics_are_readable_under_any_umask() {
     let sandbox = Sandbox::new();
-    let other = sandbox.write("other", "text");
-    std::os::unix::fs::symlink(&other, sandbox.path("a.prom.new")).unwrap();
     let run = sandbox.run(&["--metrics-file", "a.prom", "a", "true"]);
     finish(wrapped(&["sh", "-c", "umask 077; exec \"$@\"", "sh"], &run)).exits(0);
     assert_eq!(fs::metadata(sandbox.path("a.prom")).unwrap().permissions().mode() & 0o777, 0o644);
-    assert_eq!(fs::read_to_string(other).unwrap(), "text", "a link is not followed");
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The configured user, and the source of the password.
 
 use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
@@ -97,6 +96,7 @@ impl PasswordFile {
     }
 
     /// Reads the password. Blocks the thread meanwhile.
+    #[cfg(feature = "_text")]
     pub(crate) fn read(&self) -> Result<String, UnusableFile> {
         let _reading = lock(&self.reading);
         if let Some(password) = self.last()
@@ -111,8 +111,6 @@ impl PasswordFile {
                 return Ok(password.to_owned());
             }
             Ok(None) => "expected one line with the password".to_owned(),
-            // Do not pass on the original error, which would reveal a byte of the password.
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => "expected text in UTF-8".to_owned(),
             Err(error) => return Err(UnusableFile { reason: error.to_string(), cause: io_cause(error) }),
         };
         Err(UnusableFile { reason, cause: Cause::Other })
@@ -143,6 +141,7 @@ fn only_line(text: &str) -> Option<&str> {
 }
 
 #[cfg(test)]
+#[cfg(feature = "_text")]
 mod tests {
     use super::*;
 
@@ -162,9 +161,14 @@ mod tests {
 
     #[test]
     fn refuses_other_content_without_showing_it() {
-        for content in [&b""[..], b"\n", b"hunter2\nhunter2\n", b"hunter2\xFC"] {
+        for (content, advice) in [
+            (&b""[..], "expected one line"),
+            (b"\n", "expected one line"),
+            (b"hunter2\nhunter2\n", "expected one line"),
+            (b"hunter2\xFC", "save it as UTF-8"),
+        ] {
             let problem = read(content).unwrap_err();
-            assert!(problem.contains("expected"), "{problem}");
+            assert!(problem.contains(advice), "{problem}");
             assert!(!problem.contains("hunter2") && !problem.contains("0xFC"), "{problem}");
         }
     }

@@ -41,41 +41,25 @@ pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(trimmed(path)).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Reads text in UTF-8, or in UTF-16 with a byte order mark, as some editors write it.
+/// Reads text in UTF-8, or in UTF-16 with a byte order mark, as some editors write it. An error
+/// never quotes the content, which may be a password.
+#[cfg(feature = "_text")]
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    text(&read(path)?).map_err(|problem| io::Error::new(io::ErrorKind::InvalidData, problem))
-}
+    let invalid =
+        |problem: &str| io::Error::new(io::ErrorKind::InvalidData, format!("{problem}; save it as UTF-8"));
 
-/// Decodes the content of a file, as [`read_text`] does.
-pub(super) fn text(bytes: &[u8]) -> Result<String, String> {
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] => decode_utf8(rest),
-        // In UTF-16, one byte of an ASCII character is zero.
-        [0, _, ..] | [_, 0, ..] => Err("it is UTF-16 without a byte order mark; save it as UTF-8".to_owned()),
-        _ => decode_utf8(bytes),
+    // Such a file is often valid UTF-8 too, and would give a password full of zero bytes.
+    let bytes = read(path)?;
+    if let [0, _, ..] | [_, 0, ..] = bytes[..] {
+        return Err(invalid("it is UTF-16 without a byte order mark"));
     }
-}
 
-fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, odd_byte) = bytes.as_chunks();
-    let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
-
-    match String::from_utf16(&units) {
-        Ok(text) if odd_byte.is_empty() => Ok(text),
-        _ => Err("it is not valid UTF-16; save it as UTF-8".to_owned()),
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed {
+        let line = 1 + text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER)).count();
+        return Err(invalid(&format!("line {line} is not valid {}", encoding.name())));
     }
-}
-
-/// Decodes UTF-8. The error names the first invalid byte and its line.
-fn decode_utf8(bytes: &[u8]) -> Result<String, String> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
-        let (good, rest) = bytes.split_at(error.valid_up_to());
-        let line = 1 + good.iter().filter(|&&byte| byte == b'\n').count();
-        let byte = rest.first().copied().unwrap_or_default();
-        format!("line {line} is not valid UTF-8 (byte 0x{byte:02X}): is it Latin-1 or Windows-1252? Save it as UTF-8")
-    })
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]
@@ -83,11 +67,18 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(feature = "_text")]
     fn editor_text_is_read_or_refused_with_its_line() {
-        let good = "a = 'Zürich'\r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            read_text(file.path()).map_err(|error| error.to_string())
+        };
+        let good = "a = 'Zürich \u{1f512} \u{feff}\u{fffd}'\r\n";
         let wide = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             mark.iter().copied().chain(good.encode_utf16().flat_map(bytes)).collect()
         };
+
         for bytes in [
             good.as_bytes().to_vec(),
             ["\u{feff}", good].concat().into_bytes(),
@@ -96,11 +87,16 @@ mod tests {
         ] {
             assert_eq!(text(&bytes).as_deref(), Ok(good));
         }
-        assert!(
-            text(b"a = 1\nb = 'Z\xFCrich'\n").unwrap_err().contains("line 2 is not valid UTF-8 (byte 0xFC)")
-        );
-        assert!(text(&wide(&[], u16::to_le_bytes)).unwrap_err().contains("UTF-16 without a byte order mark"));
-        assert!(text(b"\xFF\xFEa").is_err());
+
+        for (bytes, problem) in [
+            (&b"a = 1\nb = 'Z\xFCrich'\n"[..], "line 2 is not valid UTF-8"),
+            (b"p\0w\0", "it is UTF-16 without a byte order mark"),
+            (b"\0p\0w", "it is UTF-16 without a byte order mark"),
+            (b"\xFF\xFEa", "line 1 is not valid UTF-16LE"),
+            (b"\xFE\xFF\0\n\xD8\0\0a", "line 2 is not valid UTF-16BE"),
+        ] {
+            assert_eq!(text(bytes), Err(format!("{problem}; save it as UTF-8")));
+        }
     }
 
     #[test]

@@ -227,9 +227,7 @@ impl TlsPems {
         let provider = provider().map_err(unusable)?;
         let verifier = self.verifier(&provider, aliases)?;
         let validity = match &self.identity {
-            Some((cert, _)) => {
-                cert.certificates()?.first().and_then(|leaf| Validity::of(leaf, &verifier.inner))
-            }
+            Some((cert, _)) => cert.certificates()?.first().and_then(Validity::of),
             None => None,
         };
 
@@ -313,7 +311,7 @@ impl PemFile {
         let bytes = small_file::read(path).map_err(|error| file.problem(error))?;
 
         // Comments between the sections may have any encoding.
-        let text = small_file::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+        let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         if bytes.starts_with(&[DER_SEQUENCE]) && !text.contains("-----BEGIN") {
             return Err(file.problem("it looks like DER or PKCS #12, so convert it"));
         }

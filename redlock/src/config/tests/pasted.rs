@@ -43,6 +43,7 @@ fn other_address_formats_get_the_url_to_write() {
         ("h:7,ssl=False", "redis://h:7"),
         ("password=x,hunter2", "redis://:PASSWORD@HOST:6379"),
         ("redis-cli -h h -p 7 -a hunter2", "redis://:PASSWORD@h:7"),
+        ("/data # redis-cli -a #hunter2 -h h", "redis://:PASSWORD@h:6379"),
         ("redis-cli -p 7", "redis://127.0.0.1:7"),
         (
             "$ src/valkey-cli --tls -h ::1 --user app --pass hunter2 -n 2",

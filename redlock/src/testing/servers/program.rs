@@ -1,6 +1,6 @@
-use std::env;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+
+use which::{which, which_in};
 
 use super::ServerError;
 
@@ -9,7 +9,7 @@ const INSTALL_REDIS: &str =
     "`apt-get install redis-server`, `dnf install redis`, `apk add redis` or `brew install redis`";
 
 /// Further directories to search, in addition to PATH.
-const USUAL_DIRECTORIES: &[&str] = &["/usr/bin", "/usr/sbin", "/usr/local/bin", "/opt/homebrew/bin"];
+const USUAL_DIRECTORIES: &str = "/usr/bin:/usr/sbin:/usr/local/bin:/opt/homebrew/bin";
 
 /// Whether a `redis-server` or `valkey-server` is installed.
 pub fn redis_is_installed() -> bool {
@@ -58,7 +58,7 @@ pub(super) fn initdb() -> Result<PathBuf, ServerError> {
         .into_iter()
         .flat_map(|parent| Path::new(parent).read_dir().into_iter().flatten().flatten())
         .map(|version| version.path().join("bin/initdb"))
-        .filter(|initdb| is_executable(initdb) && is_executable(&initdb.with_file_name("postgres")));
+        .filter(|initdb| which(initdb).is_ok() && which(initdb.with_file_name("postgres")).is_ok());
 
     match installed.max() {
         Some(initdb) => Ok(initdb),
@@ -67,24 +67,8 @@ pub(super) fn initdb() -> Result<PathBuf, ServerError> {
 }
 
 fn find(programs: &'static [&'static str], install: &'static str) -> Result<PathBuf, ServerError> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let directories: Vec<PathBuf> =
-        env::split_paths(&path).chain(USUAL_DIRECTORIES.iter().map(PathBuf::from)).collect();
-
-    for program in programs {
-        for directory in &directories {
-            let candidate = directory.join(program);
-            if is_executable(&candidate) {
-                return Ok(candidate);
-            }
-        }
-    }
-
-    Err(ServerError::NotInstalled { programs, install })
-}
-
-fn is_executable(file: &Path) -> bool {
-    file.metadata().is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
+    let search = |program| which(program).or_else(|_| which_in(program, Some(USUAL_DIRECTORIES), "/")).ok();
+    programs.iter().find_map(search).ok_or(ServerError::NotInstalled { programs, install })
 }
 
 #[cfg(test)]
@@ -99,14 +83,5 @@ mod tests {
         assert!(text.contains("apt-get install redis-server"), "{text}");
         assert!(text.contains("brew install redis"), "{text}");
         assert!(text.contains("Without root"), "{text}");
-    }
-
-    #[test]
-    fn a_file_that_cannot_be_executed_is_no_program() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let file = directory.path().join("redis-server");
-        std::fs::write(&file, "text").expect("written");
-        assert!(!is_executable(&file));
-        assert!(!is_executable(directory.path()));
     }
 }

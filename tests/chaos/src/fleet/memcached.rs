@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use percent_encoding::percent_decode_str;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{ClockStep, MemcachedServer};
 use redlock_testkit::network::Protocol;
@@ -103,7 +104,8 @@ impl Fleet for MemcachedFleet {
         }
 
         let keys = dump.lines().filter_map(|line| line.strip_prefix("key=")?.split(' ').next());
-        let mut keys: Vec<_> = keys.map(text::percent_decoded).collect();
+        let mut keys: Vec<_> =
+            keys.map(|key| percent_decode_str(key).decode_utf8_lossy().into_owned()).collect();
         keys.retain(|key| text::is_lock_key(key, prefix));
         keys.sort_unstable();
         Ok(keys)

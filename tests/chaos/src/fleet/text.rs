@@ -66,30 +66,6 @@ pub(super) fn pick<'a, T>(fleet: &dyn Fleet, nodes: &'a [T], node: usize) -> Res
     })
 }
 
-pub(super) fn percent_decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-
-    while let Some(&first) = rest.first() {
-        if let Some(byte) = leading_escape(rest) {
-            bytes.push(byte);
-            rest = &rest[3..];
-        } else {
-            bytes.push(first);
-            rest = &rest[1..];
-        }
-    }
-
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-/// Decodes `%XX` at the start of a text.
-fn leading_escape(text: &[u8]) -> Option<u8> {
-    let digits = text.strip_prefix(b"%")?.get(..2)?;
-    let digits = str::from_utf8(digits).ok()?;
-    u8::from_str_radix(digits, 16).ok()
-}
-
 /// The commands that make Redis refuse writes for lack of memory, and accept them again.
 /// The default policy evicts nothing.
 pub(super) const FILL: [&str; 4] = ["CONFIG", "SET", "maxmemory", "1"];

@@ -113,7 +113,7 @@ fn a_feature_brings_the_providers_that_the_crate_page_names() {
         ("tls,zookeeper", &["aws_lc_rs", "ring"]),
         ("tls-aws-lc-rs,redis,memcached,etcd,zookeeper", &["aws_lc_rs"]),
         ("tls-no-provider,redis", &["ring"]),
-        ("tls-no-provider,etcd", &["ring"]),
+        ("tls-no-provider,etcd", &[]),
         ("tls-no-provider,memcached", &[]),
         ("tls-no-provider,zookeeper", &["aws_lc_rs"]),
     ] {

@@ -1,13 +1,10 @@
-//! Finds certificates that expire soon. We take the dates from the verifier's errors, so we do not
-//! need an X.509 parser.
+//! Finds certificates that expire soon.
 
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, Error};
+use rustls::pki_types::CertificateDer;
+use x509_parser::parse_x509_certificate;
+use x509_parser::time::ASN1Time;
 
 use crate::id::Instant;
 use crate::node::{Code, Finding};
@@ -34,14 +31,11 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// Extracts the dates of a certificate. No signature is verified, because the verifier fails on
-    /// the dates first.
-    pub(super) fn of(certificate: &CertificateDer<'_>, verifier: &WebPkiServerVerifier) -> Option<Self> {
-        // Provoke date errors: every certificate has expired at `u64::MAX`, and almost none was
-        // valid in 1970.
-        let end = violated_date(certificate, verifier, u64::MAX)?;
-        let start = violated_date(certificate, verifier, 0).unwrap_or(0);
-        Some(Self { end, start })
+    /// Reads the dates of a certificate, without verifying it.
+    pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+        let seconds = |date: ASN1Time| u64::try_from(date.timestamp()).unwrap_or(0);
+        Some(Self { end: seconds(parsed.validity.not_after), start: seconds(parsed.validity.not_before) })
     }
 
     /// The warning about this certificate, if it expires soon. `subject` begins the sentence.
@@ -90,25 +84,6 @@ impl Validity {
             left if left >= 2 * HOUR => Some(format!("{} h", left / HOUR)),
             left => Some(format!("{} min", left.div_ceil(MINUTE))),
         }
-    }
-}
-
-/// Verifies the certificate as of the time `seconds`, and returns the start or end date that this
-/// time violates. All times are in seconds since 1970.
-fn violated_date(
-    certificate: &CertificateDer<'_>,
-    verifier: &WebPkiServerVerifier,
-    seconds: u64,
-) -> Option<u64> {
-    let name = ServerName::IpAddress(Ipv4Addr::UNSPECIFIED.into());
-    let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    let verified = verifier.verify_server_cert(certificate, &[], &name, &[], time);
-    let Err(Error::InvalidCertificate(error)) = verified else { return None };
-
-    match error {
-        CertificateError::ExpiredContext { not_after, .. } => Some(not_after.as_secs()),
-        CertificateError::NotValidYetContext { not_before, .. } => Some(not_before.as_secs()),
-        _ => None,
     }
 }
 

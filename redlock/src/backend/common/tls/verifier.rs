@@ -63,7 +63,7 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let validity = Validity::of(end_entity, &self.inner);
+        let validity = Validity::of(end_entity);
         lock(&self.shown).record(validity, now.as_secs());
 
         let verify = |name: &ServerName<'_>| {

@@ -184,6 +184,7 @@ fn from_url(text: &str) -> Suggestion {
 }
 
 /// Splits a text at white space outside of quotes, and removes the quotes around each word.
+/// Unlike in a shell, `#` starts no comment, because it may be part of a pasted prompt.
 fn shell_words(text: &str) -> impl Iterator<Item = &str> {
     let mut quote = None;
     let is_separator = move |c: char| {
