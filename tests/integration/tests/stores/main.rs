@@ -7,6 +7,7 @@ mod emptied;
 #[cfg(feature = "etcd")]
 mod etcd_node;
 mod file_node;
+mod formats;
 mod hosting;
 mod memcached_node;
 mod outages;
