@@ -35,11 +35,11 @@ jobs:
           - { name: Clippy, steps: clippy }
           - { name: Documentation, steps: docs }
           - { name: Tests, steps: tests }
-          - { name: Compatibility with releases, steps: compat }
+          - { name: Compatibility with the last release, steps: compat }
     steps:
       - uses: actions/checkout@v5
         with:
-          # The released commands are built from the history.
+          # The last release's command and examples are built from the history.
           fetch-depth: 0
       - uses: ./.github/actions/checks
         with:
@@ -76,7 +76,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The released commands are built from the history.
+          # The last release's command and examples are built from the history.
           fetch-depth: 0
       - uses: ./.github/actions/checks
         with:

@@ -1,6 +1,9 @@
 #!/bin/bash
-# Calls redlock-chaos with its released options, and checks its exit codes and JSON: chaos.sh
-# REDLOCK_CHAOS REDLOCK Prints "ok" or "FAILED" for each check. Needs redis-server and jq.
+# Calls redlock-chaos with its documented options, and checks its exit codes and JSON:
+#
+#   chaos.sh REDLOCK_CHAOS REDLOCK
+#
+# Prints "ok" or "FAILED" for each check. Needs redis-server and jq.
 # shellcheck disable=SC2016,SC2329 # Quoted scripts are for the program under test; `check` calls functions.
 set -u
 : "${2:?usage: chaos.sh REDLOCK_CHAOS REDLOCK}"

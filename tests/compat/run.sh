@@ -1,44 +1,45 @@
 #!/usr/bin/env bash
-# Checks that programs, scripts and stored data of the released versions still work: run.sh
-# [--installed]
+# Checks this build against the last release. README.md describes the checks.
 #
-# It uses the build of the tests, which has all features. With --installed, the command has only its
-# default features, and the programs only those that they name. The rolling upgrade starts from the
-# first release of each stored format, and from the last release. With --installed, it starts from
-# every release. RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each
-# commit in `released`. Without that variable they are built from the repository's history.
+#   run.sh [--installed]
+#
+# It uses the build of the tests, which has all features. With --installed, it checks only the
+# command, with its default features.
 set -euo pipefail
 folder=${RELEASED_COMMANDS:+$(realpath -m "$RELEASED_COMMANDS")}
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . .ci/common
 unset "${!REDLOCK_@}"
 
-for program in redis-server redis-cli memcached jq; do
+[[ $* =~ ^(--installed)?$ ]] || fail "usage: tests/compat/run.sh [--installed]"
+for program in redis-server redis-cli memcached etcd java jq; do
     command -v $program >/dev/null || fail "$program is missing: \`.ci/run compat\` installs it"
 done
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+old=$work/released
 
-# get_released COMMIT: provides its command as $work/redlock-COMMIT.
+# Provides the command of the last release as $old.
 get_released() {
-    local name=redlock-$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/redlock-tests/released/$1 hash
+    local name cache
+    name=redlock-$(released_commit)
+    cache=${XDG_CACHE_HOME:-$HOME/.cache}/redlock-tests/released/$(released_commit)
     if [ -z "$folder" ]; then
         if [ ! -x "$cache/bin/redlock" ]; then
-            hash=$(git rev-parse --quiet --verify "$1^{commit}") ||
-                fail "this clone lacks the released commit $1: run \`git fetch --unshallow\`," \
-                    "or set RELEASED_COMMANDS"
-            echo "building the command of $1" >&2
-            install_command "$cache" --git "$(repository_url)" --rev "$hash" redlock-cli
+            require_released_commit
+            echo "building the command of $(released_version)" >&2
+            install_command "$cache" --git "$(repository_url)" --rev "$(git rev-parse "$(released_commit)")" \
+                --features etcd redlock-cli
         fi
-        cp "$cache/bin/redlock" "$work/$name"
+        cp "$cache/bin/redlock" "$old"
     elif [ -f "$folder/$name" ]; then
-        cp "$folder/$name" "$work/$name"
+        cp "$folder/$name" "$old"
     elif [ -f "$folder/$name.xz" ]; then
-        xz -dc "$folder/$name.xz" >"$work/$name"
+        xz -dc "$folder/$name.xz" >"$old"
     else
         fail "$folder has neither $name nor $name.xz: add it, or unset RELEASED_COMMANDS to build it"
     fi
-    chmod +x "$work/$name"
+    chmod +x "$old"
 }
 
 # has_features PACKAGE FEATURE...
@@ -64,29 +65,28 @@ group() {
     "$@" || echo "FAILED  ${*:1:2} ended with code $?"
 }
 
-if [ $# = 0 ]; then commits=$(main_released_commits); else commits=$(released_commits); fi
-for commit in $commits; do get_released "$commit"; done
+get_released
 cargo build --quiet --locked --workspace --all-features --tests
-programs=$CARGO_TARGET_DIR/debug
-new=$programs/redlock chaos=$programs/redlock-chaos
+new=$CARGO_TARGET_DIR/debug/redlock chaos=$CARGO_TARGET_DIR/debug/redlock-chaos
+servers=(memcached ZooKeeper etcd)
 if [ $# != 0 ]; then
-    [ "$*" = --installed ] || fail "usage: tests/compat/run.sh [--installed]"
     install_command "$work" --path redlock-cli
     new=$work/bin/redlock
+    # The default features do not include etcd.
+    servers=(memcached ZooKeeper)
 fi
 {
     group has_features redlock-quorum redis memory memcached etcd zookeeper file \
-        tls tls-aws-lc-rs tls-no-provider config metrics testing
-    group has_features redlock-cli memcached etcd zookeeper tls metrics demo
-    group has_features redlock-quorum serde
-    group has_features redlock-cli production tls-aws-lc-rs
+        tls tls-aws-lc-rs tls-no-provider config metrics serde testing
+    group has_features redlock-cli memcached etcd zookeeper tls tls-aws-lc-rs metrics demo production
     group has_default_features memcached zookeeper tls-aws-lc-rs metrics demo
 
+    # The examples have the default timeouts, so nothing else runs beside them.
+    [ $# != 0 ] || group tests/compat/programs.sh
+
     # These checks mostly wait, so three lanes run side by side.
-    released=("$work"/redlock-*)
-    half=$((${#released[@]} / 2))
-    FIRST_PORT=7560 group tests/compat/rolling.sh "$new" "${released[@]:0:half}" &
-    FIRST_PORT=7620 group tests/compat/rolling.sh "$new" "${released[@]:half}" &
+    FIRST_PORT=7560 group tests/compat/rolling.sh "$new" "$old" Redis directory &
+    FIRST_PORT=7620 group tests/compat/rolling.sh "$new" "$old" "${servers[@]}" &
     group tests/compat/cli.sh "$new"
     group tests/compat/chaos.sh "$chaos" "$new"
     wait

@@ -18,7 +18,7 @@ runs:
     - uses: Swatinem/rust-cache@v2
       with:
         key: ${{ inputs.steps }}
-    # The linters, the other Redis versions and the released commands.
+    # The linters, the other Redis versions and the released command.
     - uses: actions/cache@v5
       with:
         path: ~/.cache/redlock-tests
