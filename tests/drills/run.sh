@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the client against each version of the library, and runs the drills. tests/drills/README.md
-# describes them.
+# Builds the client against both versions of the library, and runs the drills.
+# tests/drills/README.md describes them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . .ci/common
@@ -13,7 +13,7 @@ Usage: tests/drills/run.sh [OPTION...] [LAYOUT | EVENT | LAYOUT/EVENT]...
 Runs the named cells, or all. A BUILD is a commit, or "tree" for the working tree.
 
   --candidate BUILD  The build to judge. Default: tree
-  --baseline BUILD   A build to compare with; can be repeated. Default: the last two releases
+  --baseline BUILD   The build to compare with. Default: the last release
   --no-baseline      Checks only the absolute limits
   --network          Selects the cells on a real network instead of those on loopback
   --jobs N           The number of cells that run side by side. Default: 5
@@ -26,19 +26,12 @@ commit_of() { # BUILD
         fail "this clone has no commit $1: check the name, or run \`git fetch --unshallow\`"
 }
 
-# Prints the version of a release, and the given name of any other build.
+# Prints the version of the last release, and the given name of any other build.
 name_of() { # BUILD
-    local commit
-    for commit in $(released_commits); do
-        if [[ $1 != tree && $(commit_of "$1") == "$commit"* ]]; then
-            git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"/\1/p'
-            return
-        fi
-    done
-    echo "$1"
+    if [[ $1 != tree && $(commit_of "$1") == "$(released_commit)"* ]]; then released_version; else echo "$1"; fi
 }
 
-# add_client OPTION BUILD: builds the client, and adds it to `arguments`. All clients have the same
+# add_client OPTION BUILD: builds the client, and adds it to `arguments`. Both clients have the same
 # profile, lock file and target folder. So they share their compiled dependencies.
 add_client() {
     local id=tree library="path = '$PWD/redlock'" name package
@@ -74,23 +67,21 @@ END
     arguments+=("$1" "$name=$CARGO_TARGET_DIR/demo/drills-client-$id")
 }
 
-candidate=tree baselines=() arguments=() only_lists=false compares=true has_network=false
+candidate=tree baseline=$(released_commit) arguments=() only_lists=false has_network=false
 while [ $# != 0 ]; do
     case $1 in
         -h | --help) usage && exit ;;
         --candidate) candidate=${2:?--candidate needs a build} && shift ;;
-        --baseline) baselines+=("${2:?--baseline needs a build}") && shift ;;
+        --baseline) baseline=${2:?--baseline needs a build} && shift ;;
         --jobs) arguments+=("$1" "${2:?--jobs needs a number}") && shift ;;
         --network) has_network=true && arguments+=("$1") ;;
-        --no-baseline) compares=false ;;
+        --no-baseline) baseline= ;;
         --list) only_lists=true ;;
         -*) usage >&2 && exit 64 ;;
         *) arguments+=("$1") ;;
     esac
     shift
 done
-[ ${#baselines[@]} != 0 ] || mapfile -t baselines < <(released_commits | tail -n 2 | tac)
-$compares || baselines=()
 
 ./run-tests --install
 cargo build --quiet --locked --workspace --all-features --example drills
@@ -107,7 +98,7 @@ if $has_network; then
 fi
 
 add_client --candidate "$candidate"
-for baseline in "${baselines[@]}"; do add_client --baseline "$baseline"; done
+[ -z "$baseline" ] || add_client --baseline "$baseline"
 
 rm -rf "$logs"
 exec "${sandbox[@]}" "$drills" --logs "$logs" "${arguments[@]}"

@@ -1,4 +1,4 @@
-//! Plays the rounds of a cell. In a round, the clients of all builds meet one event on new servers.
+//! Plays the rounds of a cell. In a round, the clients of both builds meet one event on new servers.
 
 mod jobs;
 mod services;
@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 
 use crate::cell::{Cell, Event};
-use crate::exceptions::PRICES;
 use crate::figures::Figures;
 use crate::process::{Build, Player};
 use crate::promises;
@@ -21,7 +20,7 @@ const MAX_SETUP_ATTEMPTS: usize = 3;
 
 pub(crate) struct Drill {
     pub(crate) candidate: Build,
-    pub(crate) baselines: Vec<Build>,
+    pub(crate) baseline: Option<Build>,
     pub(crate) logs: PathBuf,
 }
 
@@ -44,7 +43,6 @@ impl Outcome {
 impl Drill {
     /// Plays rounds until the verdict is final.
     pub(crate) fn run(&self, cell: Cell) -> Outcome {
-        let baselines: Vec<_> = self.baselines.iter().map(|build| build.name.as_str()).collect();
         let mut rounds = Vec::new();
         loop {
             match self.play_round(cell, rounds.len() + 1) {
@@ -52,7 +50,7 @@ impl Drill {
                 Err(error) => return Outcome { cell, rounds, verdict: Err(error) },
             }
 
-            let verdict = Verdict::new(cell, &baselines, PRICES, &rounds);
+            let verdict = Verdict::new(cell, &rounds);
             if verdict.is_final() {
                 return Outcome { cell, rounds, verdict: Ok(verdict) };
             }
@@ -81,7 +79,7 @@ impl Drill {
         {
             bail!(starvation);
         }
-        Ok(Round { candidate, baselines: figures })
+        Ok(Round { candidate, baseline: figures.pop() })
     }
 
     fn counts_despite_starvation(&self, cell: Cell, candidate: &Figures) -> bool {
@@ -91,14 +89,14 @@ impl Drill {
         }
 
         // It blurs a comparison, but makes the absolute limits harder to keep.
-        self.baselines.is_empty() && promises::are_kept(cell, candidate)
+        self.baseline.is_none() && promises::are_kept(cell, candidate)
     }
 
     /// Returns the candidate first.
     fn players(&self, cell: Cell, round_number: usize) -> Vec<Player<'_>> {
         let mut players = Vec::new();
-        for (position, build) in iter::once(&self.candidate).chain(&self.baselines).enumerate() {
-            let role = if position == 0 { "candidate".to_owned() } else { format!("baseline{position}") };
+        for (position, build) in iter::once(&self.candidate).chain(&self.baseline).enumerate() {
+            let role = if position == 0 { "candidate" } else { "baseline" };
             let file = format!("{cell}.round{round_number}.{role}.log").replace('/', ".");
             players.push(Player { build, prefix: format!("drill{position}"), log: self.logs.join(file) });
         }

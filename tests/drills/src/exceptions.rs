@@ -1,26 +1,9 @@
-//! The deliberate prices for safety, the exemptions from absolute limits, and the cells that are
-//! stated as unsafe.
+//! The exemptions from absolute limits, and the cells that are stated as unsafe.
 //!
 //! Each entry quotes the page that tells users about it. A test checks the quotes.
 
 use crate::cell::Cell;
 use crate::figures::Figure;
-
-/// A bounded loss against older releases, which was accepted for safety.
-#[derive(Debug, PartialEq)]
-pub(crate) struct Price {
-    /// Layouts or cells.
-    pub(crate) cells: &'static [&'static str],
-    /// The releases that did not pay it. Remove the price when none of them is a baseline any more.
-    pub(crate) releases: &'static [&'static str],
-    /// The amounts that it adds.
-    pub(crate) costs: &'static [(Figure, f64)],
-    /// A quote from `CHANGELOG.md`.
-    pub(crate) quote: &'static str,
-    pub(crate) reason: &'static str,
-}
-
-pub(crate) const PRICES: &[Price] = &[];
 
 /// The absolute limits that a cell need not keep, each with a quote from `docs/guarantees.md`.
 /// The cause must lie in the store itself, or in safety.
@@ -54,19 +37,6 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
 ];
 const LOST_IN_FAILOVER: &str = "a failover can lose a lock that was just granted";
 
-impl Price {
-    /// The value that a release would have if it paid this price. `None` if the price does not
-    /// apply.
-    pub(crate) fn add_to(&self, value: f64, cell: Cell, release: &str, figure: Figure) -> Option<f64> {
-        if !self.releases.contains(&release) || !self.cells.iter().any(|filter| cell.matches(filter)) {
-            return None;
-        }
-
-        let (_, cost) = self.costs.iter().find(|(priced, _)| *priced == figure)?;
-        Some(value + cost)
-    }
-}
-
 pub(crate) fn is_exempt(cell: Cell, figure: Figure) -> bool {
     EXEMPTIONS.iter().any(|&(name, exempt, _)| exempt == figure && cell.matches(name))
 }
@@ -89,15 +59,6 @@ mod tests {
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page)).unwrap();
         let words: Vec<_> = text.split_whitespace().collect();
         assert!(words.join(" ").contains(quote), "{page} lacks {quote:?}, on which {cell} relies");
-    }
-
-    #[test]
-    fn prices_stand_in_the_changelog() {
-        for price in PRICES {
-            for cell in price.cells {
-                assert_documented(cell, "CHANGELOG.md", price.quote);
-            }
-        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Runs a candidate and released builds through the same everyday events, and judges their figures.
+//! Runs a candidate and a baseline through the same everyday events, and judges their figures.
 //!
 //! `run.sh` builds the clients and starts this program. `tests/drills/README.md` describes the
 //! drills.
@@ -36,9 +36,9 @@ struct Options {
     /// The client to judge, as NAME=PROGRAM.
     #[arg(long)]
     candidate: Option<Build>,
-    /// A client to compare with, as NAME=PROGRAM.
+    /// The client to compare with, as NAME=PROGRAM.
     #[arg(long)]
-    baseline: Vec<Build>,
+    baseline: Option<Build>,
     /// The number of cells that run side by side.
     #[arg(long, default_value = "5")]
     jobs: NonZeroUsize,
@@ -71,7 +71,7 @@ fn run(options: Options) -> Result<ExitCode> {
     }
 
     let candidate = options.candidate.context("--candidate is missing")?;
-    let drill = Drill { candidate, baselines: options.baseline, logs: options.logs };
+    let drill = Drill { candidate, baseline: options.baseline, logs: options.logs };
     fs::create_dir_all(&drill.logs).with_context(|| format!("cannot create {}", drill.logs.display()))?;
 
     let start = Instant::now();

@@ -1,7 +1,7 @@
-//! Prints the table, the prices that were paid, and the reasons of failures.
+//! Prints the table and the reasons of failures.
 
 use crate::drill::{Drill, Outcome};
-use crate::exceptions::{PRICES, Price, is_stated_unsafe};
+use crate::exceptions::is_stated_unsafe;
 use crate::figures::{Figure, Figures, quantile};
 use crate::verdict::Verdict;
 
@@ -18,13 +18,8 @@ pub(crate) fn print(drill: &Drill, outcomes: &[Outcome]) {
         "\nA repeated cell shows medians, but the maximum for two holders and stale tokens. A * marks a figure that fails.\n"
     );
 
-    for (number, price) in (1..).zip(PRICES) {
-        if outcomes.iter().any(|outcome| has_paid(outcome, price)) {
-            println!("Price {number}: {}.\n         {}.\n", price.quote, price.reason);
-        }
-    }
     for outcome in outcomes {
-        print_failures(drill, outcome);
+        print_failures(outcome);
     }
 }
 
@@ -70,10 +65,10 @@ fn print_cell(drill: &Drill, outcome: &Outcome, figures: &[Figure]) {
     });
     print_row(&cell, &drill.candidate.name, columns, &result(outcome));
 
-    for (index, build) in drill.baselines.iter().enumerate() {
-        let baseline = baseline_summary(outcome, index);
+    if let Some(build) = &drill.baseline {
+        let baseline = baseline_summary(outcome);
         let columns = figures.iter().map(|&figure| format!("{} ", figure.format(baseline[figure])));
-        let remark = if verdict.unfair_baselines.contains(&index) { "unsafe, so no baseline" } else { "" };
+        let remark = if verdict.is_baseline_unsafe { "unsafe, so no baseline" } else { "" };
         print_row("", &build.name, columns, remark);
     }
 }
@@ -86,15 +81,10 @@ fn result(outcome: &Outcome) -> String {
     if is_stated_unsafe(outcome.cell) && candidate_summary(outcome)[Figure::TwoHolders] > 0.0 {
         parts.push("stated as unsafe".to_owned());
     }
-    for (number, price) in (1..).zip(PRICES) {
-        if has_paid(outcome, price) {
-            parts.push(format!("price {number}"));
-        }
-    }
     parts.join(", ")
 }
 
-fn print_failures(drill: &Drill, outcome: &Outcome) {
+fn print_failures(outcome: &Outcome) {
     let cell = outcome.cell;
     let verdict = match &outcome.verdict {
         Ok(verdict) => verdict,
@@ -114,14 +104,10 @@ fn print_failures(drill: &Drill, outcome: &Outcome) {
             figure.format(limit)
         );
     }
-    for &(figure, index) in &verdict.regressions {
+    for &figure in &verdict.regressions {
         let candidate = figure.format(candidate_summary(outcome)[figure]);
-        let baseline = figure.format(baseline_summary(outcome, index)[figure]);
-        println!(
-            "FAILED {cell}: {}: {candidate}, but {baseline} with {}",
-            figure.name(),
-            drill.baselines[index].name
-        );
+        let baseline = figure.format(baseline_summary(outcome)[figure]);
+        println!("FAILED {cell}: {}: {candidate}, but {baseline} with the baseline", figure.name());
     }
 }
 
@@ -130,19 +116,15 @@ fn fails(verdict: &Verdict, figure: Figure, value: f64) -> bool {
         return true;
     }
     verdict.broken_promises.iter().any(|&(broken, _)| broken == figure)
-        || verdict.regressions.iter().any(|&(worse, _)| worse == figure)
-}
-
-fn has_paid(outcome: &Outcome, price: &'static Price) -> bool {
-    outcome.verdict.as_ref().is_ok_and(|verdict| verdict.prices.contains(&price))
+        || verdict.regressions.contains(&figure)
 }
 
 fn candidate_summary(outcome: &Outcome) -> Figures {
     summary(outcome.rounds.iter().map(|round| round.candidate))
 }
 
-fn baseline_summary(outcome: &Outcome, index: usize) -> Figures {
-    summary(outcome.rounds.iter().map(|round| round.baselines[index]))
+fn baseline_summary(outcome: &Outcome) -> Figures {
+    summary(outcome.rounds.iter().filter_map(|round| round.baseline))
 }
 
 fn summary(rounds: impl Iterator<Item = Figures> + Clone) -> Figures {

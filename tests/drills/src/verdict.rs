@@ -1,14 +1,13 @@
 //! Decides from the rounds of a cell whether the candidate passes. Pure code without I/O.
 //!
 //! Figures are compared only within a round, where all clients have met the same event and the same
-//! noise. The candidate is compared with each baseline, and so with the better one for each figure.
-//! It must also keep the absolute limits.
+//! noise. The candidate must also keep the absolute limits.
 
 #[cfg(test)]
 mod tests;
 
 use crate::cell::{Cell, Event};
-use crate::exceptions::{Price, is_stated_unsafe};
+use crate::exceptions::is_stated_unsafe;
 use crate::figures::{Figure, Figures};
 use crate::promises;
 
@@ -23,7 +22,14 @@ const ROUNDS_TO_CLEAR: usize = 2;
 #[derive(Debug, Clone)]
 pub(crate) struct Round {
     pub(crate) candidate: Figures,
-    pub(crate) baselines: Vec<Figures>,
+    pub(crate) baseline: Option<Figures>,
+}
+
+impl Round {
+    /// A figure that one of the builds has not measured is NaN, and so never worse.
+    fn is_clearly_worse(&self, figure: Figure) -> bool {
+        self.baseline.is_some_and(|baseline| self.candidate[figure] > limit(figure, baseline[figure]))
+    }
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -32,18 +38,16 @@ pub(crate) struct Verdict {
     pub(crate) breaks_exclusion: bool,
     /// The figures that exceed their absolute limits, each with that limit.
     pub(crate) broken_promises: Vec<(Figure, f64)>,
-    /// The figures that are clearly worse, each with the index of its baseline.
-    pub(crate) regressions: Vec<(Figure, usize)>,
+    /// The figures that are clearly worse than the baseline's.
+    pub(crate) regressions: Vec<Figure>,
     /// The figures that need another round.
     pub(crate) doubts: Vec<Figure>,
-    /// The indices of the baselines that had two holders, and are not compared.
-    pub(crate) unfair_baselines: Vec<usize>,
-    /// The prices without which a figure would have been clearly worse.
-    pub(crate) prices: Vec<&'static Price>,
+    /// The baseline had two holders, and is not compared.
+    pub(crate) is_baseline_unsafe: bool,
 }
 
 impl Verdict {
-    pub(crate) fn new(cell: Cell, baselines: &[&str], prices: &'static [Price], rounds: &[Round]) -> Self {
+    pub(crate) fn new(cell: Cell, rounds: &[Round]) -> Self {
         let mut verdict = Self {
             breaks_exclusion: rounds.iter().any(|round| breaks_exclusion(cell, &round.candidate)),
             ..Self::default()
@@ -53,16 +57,15 @@ impl Verdict {
             verdict.check_promise(cell, figure, rounds);
         }
 
-        for (index, name) in baselines.iter().enumerate() {
-            // A release that keeps serving when it must not has better figures than any safe one.
-            if rounds.iter().any(|round| breaks_exclusion(cell, &round.baselines[index])) {
-                verdict.unfair_baselines.push(index);
-                continue;
-            }
+        // A build that keeps serving when it must not has better figures than any safe one.
+        let mut baselines = rounds.iter().flat_map(|round| &round.baseline);
+        verdict.is_baseline_unsafe = baselines.any(|baseline| breaks_exclusion(cell, baseline));
+        if verdict.is_baseline_unsafe {
+            return verdict;
+        }
 
-            for figure in Figure::ALL.into_iter().filter(|&figure| is_compared(cell, figure)) {
-                verdict.compare(cell, figure, index, name, prices, rounds);
-            }
+        for figure in Figure::ALL.into_iter().filter(|&figure| is_compared(cell, figure)) {
+            verdict.compare(figure, rounds);
         }
         verdict
     }
@@ -86,36 +89,11 @@ impl Verdict {
         }
     }
 
-    fn compare(
-        &mut self,
-        cell: Cell,
-        figure: Figure,
-        index: usize,
-        name: &str,
-        prices: &'static [Price],
-        rounds: &[Round],
-    ) {
-        let mut worse_rounds = 0;
-        for round in rounds {
-            let candidate = round.candidate[figure];
-            let baseline = round.baselines[index][figure];
-            if candidate.is_nan() || baseline.is_nan() || candidate <= limit(figure, baseline) {
-                continue;
-            }
-
-            let price = prices.iter().find(|price| {
-                price
-                    .add_to(baseline, cell, name, figure)
-                    .is_some_and(|priced| candidate <= limit(figure, priced))
-            });
-            match price {
-                Some(price) => self.prices.push(price),
-                None => worse_rounds += 1,
-            }
-        }
+    fn compare(&mut self, figure: Figure, rounds: &[Round]) {
+        let worse_rounds = rounds.iter().filter(|round| round.is_clearly_worse(figure)).count();
 
         if worse_rounds >= ROUNDS_TO_FAIL {
-            self.regressions.push((figure, index));
+            self.regressions.push(figure);
         } else {
             self.note_doubt(figure, worse_rounds, rounds.len());
         }

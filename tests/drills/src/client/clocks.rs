@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use redlock::Locks;
+use redlock::preflight::Severity;
 use tokio::time::sleep;
 
 use crate::load::Load;
@@ -20,9 +21,11 @@ pub(crate) async fn keep_checking(locks: Locks, load: Load) {
 
     loop {
         for finding in locks.preflight().await.findings() {
-            match finding.code() {
-                "clock-offset" => load.report(&format!("clock-warning {finding}")),
-                "clock-agrees" => load.report(&format!("clock-passed {finding}")),
+            match (finding.code(), finding.severity()) {
+                ("clock-offset", Severity::Warning | Severity::Error) => {
+                    load.report(&format!("clock-warning {finding}"))
+                }
+                ("clock-agrees", _) => load.report(&format!("clock-passed {finding}")),
                 _ => {}
             }
         }

@@ -86,9 +86,5 @@ async fn missing_after(locks: &Locks, limit: Duration) -> usize {
 
 async fn missing_from(locks: &Locks, name: &str, expected: usize) -> usize {
     let Ok(view) = locks.look(name).await else { return expected };
-
-    // This client is also built against releases up to 0.2.7, whose `LockView::waiters` can report
-    // the empty queue of a node in quarantine.
-    let queued = view.nodes.iter().flat_map(|node| &node.answer).map(|reply| reply.waiters).max();
-    expected.saturating_sub(queued.unwrap_or(0))
+    expected.saturating_sub(view.waiters().unwrap_or(0))
 }

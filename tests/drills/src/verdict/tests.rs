@@ -4,42 +4,39 @@ use Figure::{
     LocksStuck, SecondStop, SessionsLeft, TwoHolders,
 };
 
-const PRICES: &[Price] =
-    &[Price { cells: &["sentinel"], releases: &["0.2.2"], costs: &[(Latency, 20.0)], quote: "", reason: "" }];
-
-/// The values are those of the candidate, of 0.2.3 and of 0.2.2.
-fn round(figure: Figure, values: [f64; 3]) -> Round {
-    let [candidate, baselines @ ..] = values.map(|value| {
+/// The values are those of the candidate and of the baseline.
+fn round(figure: Figure, values: [f64; 2]) -> Round {
+    let [candidate, baseline] = values.map(|value| {
         let mut figures = Figures::default();
         figures[figure] = value;
         figures
     });
-    Round { candidate, baselines: baselines.to_vec() }
+    Round { candidate, baseline: Some(baseline) }
 }
 
-fn repeated(figure: Figure, values: [f64; 3]) -> Vec<Round> {
+fn repeated(figure: Figure, values: [f64; 2]) -> Vec<Round> {
     vec![round(figure, values); ROUNDS_TO_FAIL]
 }
 
 fn judge(cell: &str, rounds: &[Round]) -> Verdict {
-    Verdict::new(Cell::named(cell), &["0.2.3", "0.2.2"], PRICES, rounds)
+    Verdict::new(Cell::named(cell), rounds)
 }
 
 #[test]
 fn small_difference_passes_in_one_round() {
-    assert_eq!(judge("etcd/killed", &[round(GrantsResume, [2.5, 2.0, 9.0])]), Verdict::default());
+    assert_eq!(judge("etcd/killed", &[round(GrantsResume, [2.5, 2.0])]), Verdict::default());
 }
 
 #[test]
 fn slow_disk_with_the_default_timeout_judges_safety_but_not_gaps() {
     let cell = "zookeeper/slow-disk-defaults";
 
-    assert_eq!(judge(cell, &repeated(GrantsResume, [12.0, 3.0, 3.0])), Verdict::default());
-    assert!(judge(cell, &[round(TwoHolders, [1.0, 0.0, 0.0])]).breaks_exclusion);
+    assert_eq!(judge(cell, &repeated(GrantsResume, [12.0, 3.0])), Verdict::default());
+    assert!(judge(cell, &[round(TwoHolders, [1.0, 0.0])]).breaks_exclusion);
 }
 
 #[test]
-fn broken_promise_fails_although_the_releases_break_it_too() {
+fn broken_promise_fails_although_the_baseline_breaks_it_too() {
     let cases = [
         ("etcd/gateway", LeadersStopped, 0.0),
         ("sentinel/replica-frozen", CautiousStopped, 0.0),
@@ -61,8 +58,8 @@ fn broken_promise_fails_although_the_releases_break_it_too() {
     ];
 
     for (cell, figure, limit) in cases {
-        let good = round(figure, [limit; 3]);
-        let bad = round(figure, [limit + 1.0; 3]);
+        let good = round(figure, [limit; 2]);
+        let bad = round(figure, [limit + 1.0; 2]);
         assert_eq!(judge(cell, &[bad.clone(), good.clone()]).doubts, [figure]);
         assert_eq!(judge(cell, &[bad.clone(), good.clone(), good.clone()]), Verdict::default());
         assert_eq!(judge(cell, &[bad.clone(), good, bad]).broken_promises, [(figure, limit)]);
@@ -71,31 +68,25 @@ fn broken_promise_fails_although_the_releases_break_it_too() {
 
 #[test]
 fn exemption_covers_only_its_figure() {
-    assert!(!judge("cluster/killed", &repeated(LeadersStopped, [9.0; 3])).has_failed());
-    assert!(judge("cluster/killed", &repeated(Lag, [9.0; 3])).has_failed());
+    assert!(!judge("cluster/killed", &repeated(LeadersStopped, [9.0; 2])).has_failed());
+    assert!(judge("cluster/killed", &repeated(Lag, [9.0; 2])).has_failed());
 }
 
 #[test]
 fn latency_of_too_few_locks_is_not_compared() {
-    assert_eq!(judge("etcd/gateway", &[round(Latency, [9.0, f64::NAN, f64::NAN])]), Verdict::default());
+    assert_eq!(judge("etcd/gateway", &[round(Latency, [9.0, f64::NAN])]), Verdict::default());
 }
 
 #[test]
 fn attempts_to_connect_are_compared_only_while_the_servers_run() {
-    let rounds = repeated(Connections, [150.0, 150.0, 20.0]);
-    assert_eq!(judge("cluster/slow-disk", &rounds).regressions, [(Connections, 1)]);
+    let rounds = repeated(Connections, [150.0, 20.0]);
+    assert_eq!(judge("cluster/slow-disk", &rounds).regressions, [Connections]);
     assert_eq!(judge("cluster/outage", &rounds), Verdict::default());
 }
 
 #[test]
-fn better_release_sets_the_limit() {
-    let verdict = judge("three-redis/gateway", &repeated(LeadersStopped, [12.0, 12.0, 0.0]));
-    assert_eq!(verdict.regressions, [(LeadersStopped, 1)]);
-}
-
-#[test]
 fn single_loss_in_every_round_fails() {
-    assert!(judge("etcd/killed", &repeated(LocksLost, [1.0, 0.0, 0.0])).has_failed());
+    assert!(judge("etcd/killed", &repeated(LocksLost, [1.0, 0.0])).has_failed());
 }
 
 #[test]
@@ -108,7 +99,7 @@ fn doubt_lasts_until_two_good_or_four_bad_rounds() {
     ];
 
     for (losses, fails) in cases {
-        let rounds: Vec<_> = losses.iter().map(|&lost| round(LocksLost, [lost, 0.0, 0.0])).collect();
+        let rounds: Vec<_> = losses.iter().map(|&lost| round(LocksLost, [lost, 0.0])).collect();
         let needed = (1..=rounds.len()).find(|&count| judge("etcd/killed", &rounds[..count]).is_final());
         assert_eq!(needed, Some(rounds.len()), "{losses:?}");
         assert_eq!(judge("etcd/killed", &rounds).has_failed(), fails, "{losses:?}");
@@ -116,38 +107,27 @@ fn doubt_lasts_until_two_good_or_four_bad_rounds() {
 }
 
 #[test]
-fn two_holders_fail_at_once_even_if_the_releases_have_more() {
-    assert!(judge("sentinel/failover", &[round(TwoHolders, [1.0, 5.0, 5.0])]).has_failed());
+fn two_holders_fail_at_once_even_if_the_baseline_has_more() {
+    assert!(judge("sentinel/failover", &[round(TwoHolders, [1.0, 5.0])]).has_failed());
 }
 
 #[test]
 fn stale_token_fails_at_once() {
-    assert!(judge("sentinel/partition", &[round(Figure::StaleTokens, [1.0; 3])]).has_failed());
+    assert!(judge("sentinel/partition", &[round(Figure::StaleTokens, [1.0; 2])]).has_failed());
 }
 
 #[test]
 fn unsafe_cell_compares_two_holders_like_any_figure() {
-    assert_eq!(judge("one-redis/killed", &repeated(TwoHolders, [5.0, 5.0, 5.0])), Verdict::default());
-    assert!(judge("sentinel/killed", &repeated(TwoHolders, [5.0, 0.0, 0.0])).has_failed());
+    assert_eq!(judge("one-redis/killed", &repeated(TwoHolders, [5.0, 5.0])), Verdict::default());
+    assert!(judge("sentinel/killed", &repeated(TwoHolders, [5.0, 0.0])).has_failed());
 }
 
 #[test]
-fn release_with_two_holders_is_no_baseline() {
-    let mut rounds = repeated(GrantsResume, [9.0, 0.0, 0.0]);
-    rounds[2].baselines[1][TwoHolders] = 1.0;
+fn baseline_with_two_holders_is_not_compared() {
+    let mut rounds = repeated(GrantsResume, [9.0, 0.0]);
+    assert_eq!(judge("sentinel/failover", &rounds).regressions, [GrantsResume]);
 
+    rounds[2].baseline.as_mut().unwrap()[TwoHolders] = 1.0;
     let verdict = judge("sentinel/failover", &rounds);
-    assert_eq!(verdict.unfair_baselines, [1]);
-    assert_eq!(verdict.regressions, [(GrantsResume, 0)]);
-}
-
-#[test]
-fn price_covers_only_its_cells_releases_figures_and_amount() {
-    let verdict = judge("sentinel/distant", &[round(Latency, [60.0, 60.0, 40.0])]);
-    assert_eq!(verdict, Verdict { prices: vec![&PRICES[0]], ..Verdict::default() });
-
-    assert!(judge("cluster/distant", &repeated(Latency, [60.0, 60.0, 40.0])).has_failed());
-    assert!(judge("sentinel/distant", &repeated(Latency, [60.0, 40.0, 60.0])).has_failed());
-    assert!(judge("sentinel/distant", &repeated(LocksLost, [60.0, 60.0, 40.0])).has_failed());
-    assert!(judge("sentinel/distant", &repeated(Latency, [80.0, 80.0, 40.0])).has_failed());
+    assert_eq!(verdict, Verdict { is_baseline_unsafe: true, ..Verdict::default() });
 }
