@@ -1,6 +1,7 @@
 //! The manual, the library's layers and the traits of its public types. These tests need no server.
 
 mod audit_guide;
+mod citations;
 mod command_layers;
 mod layers;
 mod manual;
@@ -8,7 +9,6 @@ mod marks;
 mod public_api;
 mod reachable;
 mod readme;
-mod released_links;
 mod settings;
 mod test_setup;
 

@@ -1,7 +1,9 @@
-//! The public traits and futures. `traits!` in `tests/compat` checks the traits of each public
-//! type.
+//! The public traits and futures, and the traits that each public type implements.
 
 use std::error::Error;
+use std::fmt::{Debug, Display};
+use std::hash::Hash;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use redlock::env::Env;
@@ -10,7 +12,142 @@ use redlock::{Held, Lock, LockGuard, LockState, Locks, LocksBuilder};
 
 use crate::layers::sources;
 
+/// Compiles if the types of each row have its traits, and are `Send`, `Unpin` and `'static`. A new
+/// private field can take an auto trait away, and no signature would show it.
+macro_rules! traits {
+    ($($($bound:ident)+: $($t:ty),+;)+) => {
+        $({
+            fn all<T: $($bound +)+ Send + Unpin + 'static>() {}
+            $(all::<$t>();)+
+        })+
+    };
+}
+
+/// Plain data, which threads can share and which may cross a caught panic.
+trait Value: Debug + Sync + UnwindSafe + RefUnwindSafe {}
+impl<T: Debug + Sync + UnwindSafe + RefUnwindSafe> Value for T {}
+
 fn sendable(_: impl Future + Send) {}
+
+#[test]
+fn types_of_locks_have_their_traits() {
+    use redlock::*;
+
+    traits! {
+        LockSource: Locks, LockGroups;
+        Debug: Observer;
+        Debug Sync: LockGuard, Leadership, NodeSetChange, Permit, blocking::LockGuard, blocking::Leadership,
+            blocking::Permit;
+        Debug Sync Clone: Election, Held, Inspector, Lock, LockGroups, Locks, LocksBuilder, Semaphore, Term,
+            blocking::Election, blocking::Lock, blocking::LockGroups, blocking::Locks, blocking::Semaphore;
+        Error Sync Clone: BuildError, NodeSetError;
+        Value Clone: Credentials, FleetView, LockView, NodeChange, NodeState, NodeView, Observation;
+        Value Clone Display: preflight::Finding, preflight::Report;
+        Value Clone Error: AcquireError, CampaignError, Disconnected, ExtendError, LeaderError, ListError,
+            PeriodError, ProclaimError, ReleaseError, RevokeError, RunError, env::RandomError;
+        Value Clone Eq: NodeVote, ObstacleKind, Occupancy, Overrun;
+        Value Clone Eq Default: TlsFiles;
+        Value Clone Eq Display: Holding, Leader, NodeReport, Obstacle, Period, Readiness;
+        Value Clone Eq Display Default: Holder;
+        Value Clone Eq Display Hash: Candidate;
+        Value Clone Eq Error: GroupsError, InvalidToken;
+        Value Clone Ord Display Hash: LockName;
+        Value Copy PartialEq Default: DriftFactor;
+        Value Copy PartialEq Error: InvalidDriftFactor;
+        Value Copy Eq: Health, LeadershipState, LockState, Progress, ShutdownReport;
+        Value Copy Eq Display: Readable<'static>;
+        Value Copy Eq Error: InvalidName, InvalidQuorum, InvalidTtl;
+        Value Copy Eq Error Hash: LostReason;
+        Value Copy Eq Hash: OwnerToken, Quorum;
+        Value Copy Eq Hash Display: StopReason;
+        Value Copy Ord Hash: Ttl;
+        Value Copy Ord Hash Default: Instant;
+        Value Copy Ord Hash Display: FencingToken, preflight::Severity;
+    }
+}
+
+#[test]
+fn types_of_nodes_have_their_traits() {
+    use redlock::node::*;
+
+    traits! {
+        Sized: NamePage, NodeRequest;
+        Value Clone: AcquireRequest, ExtendRequest, PeriodRequest, PeriodWrite, RaiseRequest, ReleaseRequest,
+            RevokeRequest;
+        Value Clone Default: Examination;
+        Value Clone Eq: Blocker, Inspection, PeriodRecord, QueuePlace, ReaderEntry, Refusal, Reply;
+        Value Clone Eq Default: Grant, Identity;
+        Value Clone Eq Display Hash: Description;
+        Value Clone Eq Error: NodeError;
+        Value Copy: MarkRequest;
+        Value Copy Eq: ClockReading, Durability, Effect, Fence, LateRequests, Mark, Marker, MemoryStatus,
+            NodeErrorKind, NodeSetConfig, Raise, Released, Stage;
+        Value Copy Eq Default: Abilities;
+        Value Copy Eq Error: RefusalReason;
+        Value Copy Eq Hash: OwnerId;
+        Value Copy Eq Hash Default: LockMode;
+        Value Copy Ord: Ticket;
+        Value Copy Ord Hash Display: Incarnation;
+    }
+}
+
+#[test]
+fn types_of_stores_have_their_traits() {
+    use redlock::backend::file::*;
+    use redlock::backend::memcached::*;
+    use redlock::backend::memory::*;
+    use redlock::backend::redis::*;
+    use redlock::backend::zookeeper::*;
+    use redlock::config::*;
+
+    traits! {
+        Debug Sync: FileNode, MemcachedNode, MemoryNode, RedisClusterNode, RedisNode, ZooKeeperNode;
+        Value Clone Default: Reader;
+        Value Clone PartialEq: Config, FileConfig, ZooKeeperConfig;
+        Value Clone Eq: MemcachedConfig, RedisConfig;
+        Value Clone Eq Error: ConfigError, FileConfigError, InvalidDuration, MemcachedConfigError,
+            RedisConfigError, ZooKeeperConfigError;
+        Value Copy Eq: ConfigErrorKind;
+    }
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn types_of_etcd_have_their_traits() {
+    use redlock::backend::etcd::*;
+
+    traits! {
+        Debug Sync: EtcdNode;
+        Value Clone Eq: EtcdConfig;
+        Value Clone Eq Error: EtcdConfigError;
+    }
+}
+
+#[test]
+fn types_for_tests_have_their_traits() {
+    use redlock::testing::conformance::*;
+    use redlock::testing::faulty::*;
+    use redlock::testing::servers::*;
+    use redlock::testing::virtual_env::*;
+
+    traits! {
+        Error Sync: ServerError;
+        Debug Sync: FaultyNode;
+        Debug Sync Clone: Subject;
+        Value: ClientEnv, EtcdEnsemble, EtcdMember, MemcachedServer, RedisCluster, RedisSentinels, RedisServer,
+            VirtualEnv, ZooKeeperEnsemble, ZooKeeperMember;
+        Value IntoIterator: RedisFleet;
+        Value Clone: Entry, Fault, MemcachedOptions, RedisOptions, TlsFiles, ZooKeeperOptions;
+        Value Clone Default: EtcdOptions;
+        Value Clone Display: Report;
+        Value Clone Eq: Event, Outcome, Reply;
+        Value Copy: Check;
+        Value Copy Eq: ClockStep, redlock::testing::session::Request;
+        Value Copy Eq Default: ClientClock, Delay, redlock::Protections;
+        Value Copy Eq Hash Display: Need;
+        Value Copy Ord: Op;
+    }
+}
 
 #[test]
 fn nodes_and_environments_can_be_trait_objects() {
@@ -57,7 +194,7 @@ fn every_future_can_be_spawned(builder: LocksBuilder, locks: Locks, lock: Lock, 
     sendable(locks.shutdown(Duration::ZERO));
 }
 
-/// Released programs may rely on it, and a boxed future would lose it. The compiler is the judge.
+/// Programs may rely on it, and a boxed future would lose it. The compiler is the judge.
 #[test]
 fn futures_of_a_release_are_sync() {
     fn sync(_: impl Future + Send + Sync) {}

@@ -1,0 +1,84 @@
+//! Messages, comments and deployment files cite the manual. Each citation must lead to its topic.
+
+use std::fs;
+use std::path::PathBuf;
+
+use redlock_testkit::markdown;
+
+use crate::manual::{read, root};
+
+/// The files and folders whose texts reach users.
+const CITING: [&str; 6] = [
+    "docker-compose.yml",
+    "examples/deploy",
+    "examples/src",
+    "redlock/src",
+    "redlock-cli/src",
+    "tests/chaos/src",
+];
+
+/// Each of their text files, with its content.
+fn citing_files() -> Vec<(PathBuf, String)> {
+    let mut files = Vec::new();
+    let mut paths = CITING.map(|path| root().join(path)).to_vec();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if let Ok(text) = fs::read_to_string(&path) {
+            files.push((path, text));
+        }
+    }
+    files
+}
+
+/// The pages that a text names as `docs/NAME.md`.
+fn cited_pages(text: &str) -> impl Iterator<Item = PathBuf> {
+    let names = text.split("docs/").skip(1).filter_map(|rest| Some(rest.split_once(".md")?.0));
+    let is_name = |name: &&str| name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-');
+    names.filter(is_name).map(|name| root().join(format!("docs/{name}.md")))
+}
+
+/// The comments of a file, as one line.
+fn comments(text: &str) -> String {
+    let lines = text.lines().map(str::trim).filter(|line| line.starts_with("# ") || line.starts_with("//"));
+    lines.map(|line| line.trim_start_matches(['#', '/', '!', ' '])).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn cited_pages_exist() {
+    for (file, text) in citing_files() {
+        for page in cited_pages(&text) {
+            assert!(page.exists(), "{} cites {}", file.display(), page.display());
+        }
+    }
+}
+
+/// In a sentence that names a page, a quote that begins with a capital is a heading.
+#[test]
+fn cited_headings_exist() {
+    let mut checked = 0;
+    for (file, text) in citing_files() {
+        for sentence in comments(&text).split(". ") {
+            let Some(page) = cited_pages(sentence).next() else { continue };
+            let quotes = sentence.split('"').skip(1).step_by(2);
+            for heading in quotes.filter(|quote| quote.starts_with(char::is_uppercase)) {
+                let has_heading = read(&page).contains(&format!("# {heading}\n"));
+                assert!(has_heading, "{} cites {heading:?} of {}", file.display(), page.display());
+                checked += 1;
+            }
+        }
+    }
+
+    assert!(checked > 0, "no citation was recognised");
+}
+
+/// `redlock-cli/tests/deploy/alarms.rs` checks that the table has the alerts of the shipped rules.
+#[test]
+fn alerts_lead_to_advice() {
+    let page = read(&root().join("docs/runbook.md"));
+
+    for row in markdown::table(&page, "| alert |") {
+        let advice = row.last().unwrap();
+        assert!(advice.contains("](#") || advice.contains(".md#"), "{} has no link to a section", row[0]);
+    }
+}
