@@ -1,4 +1,4 @@
-//! Plays the rounds of a cell. In a round, the clients of both builds meet one event on new servers.
+//! Plays the rounds of a cell. In a round, both clients meet one event on new servers.
 
 mod jobs;
 mod services;

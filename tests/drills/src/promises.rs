@@ -1,4 +1,4 @@
-//! The absolute limits. A candidate must keep them, however bad the releases are.
+//! The absolute limits. A candidate must keep them, however bad the baseline is.
 
 use redlock_testkit::servers::Layout;
 
