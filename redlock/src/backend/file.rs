@@ -16,7 +16,8 @@
 //!   increasing in both cases.
 //! * All users of a directory must have the same clock. Known network file systems are rejected, as
 //!   is a process whose time namespace differs from that of the directory's current users, unless
-//!   both have the same offsets. Containers of one machine share its clock, whatever boot id they
+//!   both have the same offsets. A process that cannot read its own offsets is rejected once
+//!   another has recorded some. Containers of one machine share its clock, whatever boot id they
 //!   show. But while no process uses the directory, a different boot id looks like a reboot. That
 //!   frees the locks that were left to expire, and moves the fencing tokens about a minute ahead.
 //! * Removing, replacing or moving the directory frees its locks. A holder notices at its next

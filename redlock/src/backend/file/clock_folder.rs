@@ -5,16 +5,13 @@
 //! refused.
 //!
 //! Time namespaces with the same offsets have the same clock, so a folder records its offsets, and
-//! they share it. Clients up to 0.2.9 only know the folder with their own namespace's name. So an
-//! unused folder is renamed for the namespace that opens it, and they still find it there.
-//! [`guests`] keeps them out once several namespaces use the folder together.
+//! they share it. A folder keeps its name, and can outlive the namespace in that name. The kernel
+//! then gives the id to a new namespace, which may have another clock. So the offsets take
+//! precedence over the name, and a process that cannot compare them is refused.
 //!
 //! On macOS the folder has the same name after every boot, and contains a *stamp* file with the
-//! boot id. A folder stamped by another boot is replaced, unless a process is using it. Clients up
-//! to 0.2.0 do not write a stamp, so an unstamped folder may belong to the current boot, and is
-//! kept.
-
-mod guests;
+//! boot id. A folder stamped by another boot is replaced, unless a process is using it. An
+//! unstamped folder may hold locks of the current boot, and is kept.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -28,18 +25,15 @@ use super::folder::Folder;
 use super::machine::{FOLDER, Machine, implied_offsets};
 use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
-use guests::CANARY;
-pub(super) use guests::shared_name;
 
 /// The names of the folders in a directory of locks.
 pub(super) struct Folders {
     /// The folder for this process's clock. It may not exist yet.
     pub(super) own: PathBuf,
-    /// The name that `own` should get, if it is named after another namespace.
-    new_name: Option<PathBuf>,
-    /// Whether another process uses `own`.
-    is_in_use: bool,
-    /// Folders of other clocks that no process uses.
+    /// The other folders that begin like a clock's, and that no process uses.
+    ///
+    /// This must include `clock-canary`. While that exists, a client that shares the directory
+    /// during a rolling upgrade may rename our folder.
     abandoned: Vec<PathBuf>,
     pub(super) stamp: Stamp,
 }
@@ -77,22 +71,11 @@ impl Folders {
             root.remove(&old)?;
         }
 
-        let name = self.new_name.as_ref().unwrap_or(&self.own);
-        let (mut own, _) = root.make_folder(&self.own)?;
+        let (own, _) = root.make_folder(&self.own)?;
 
-        // Record the offsets before the folder can lose a name that implies them. If that fails, as
-        // on a full file system, the folder keeps its name and is still usable.
-        let is_recorded = implied_offsets(name).is_some() || record_offsets(&own, machine).is_ok();
-
-        // Only older clients need the new name, and the rename can be impossible: in a lower layer
-        // of overlayfs, or for another user's folder in a sticky directory.
-        if is_recorded && *name != self.own && renameat(root, &self.own, root, name).is_ok() {
-            own.path = root.path.join(name);
-        }
-
-        if !self.is_in_use {
-            guests::place_canary(root, &own.path, machine);
-        }
+        // Ignore errors, as on a full file system. Without a record, the folder is still usable
+        // from the namespace in its name.
+        let _ = record_offsets(&own, machine);
 
         if self.stamp != Stamp::Current
             && let Some(boot) = machine.stamp()
@@ -104,11 +87,11 @@ impl Folders {
     }
 }
 
-/// Writes our offsets, unless they are recorded already. A different record was left by an earlier
-/// namespace with our id, whose folder a client up to 0.2.9 has taken over.
+/// Writes our offsets, unless the folder implies or records them already. A different record was
+/// left by an earlier namespace with our id.
 fn record_offsets(folder: &Folder, machine: &Machine) -> Result<()> {
     let Some(offsets) = machine.offsets() else { return Ok(()) };
-    if has_our_offsets(folder, machine)? {
+    if implied_offsets(&folder.path).is_some() || has_our_offsets(folder, machine)? {
         return Ok(());
     }
 
@@ -117,21 +100,14 @@ fn record_offsets(folder: &Folder, machine: &Machine) -> Result<()> {
 
 fn has_our_offsets(folder: &Folder, machine: &Machine) -> Result<bool> {
     let Some(ours) = machine.offsets() else { return Ok(false) };
-    Ok(unless_denied(folder.read(OFFSETS))?.is_some_and(|recorded| recorded == ours.as_bytes()))
-}
-
-/// Treats a record that we may not read as missing. The folder's name then decides.
-fn unless_denied<T: Default>(result: Result<T>) -> Result<T> {
-    match result {
-        Err(failure) if failure.kind == NodeErrorKind::Denied => Ok(T::default()),
-        other => other,
-    }
+    Ok(folder.read(OFFSETS)?.is_some_and(|recorded| recorded == ours.as_bytes()))
 }
 
 /// Shows others that the recorded offsets are those of the folder's current users, for as long as
-/// the returned file is open.
+/// the returned file is open. Without this lock they trust the folder's name, and a reused
+/// namespace id could give two holders.
 pub(super) fn confirm_offsets(folder: &Folder, machine: &Machine) -> Result<Option<File>> {
-    if !has_our_offsets(folder, machine)? {
+    if implied_offsets(&folder.path).is_some() || !has_our_offsets(folder, machine)? {
         return Ok(None);
     }
     let Some(file) = folder.open(OFFSETS, OFlags::RDONLY)? else { return Ok(None) };
@@ -155,7 +131,7 @@ fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result
     let mut used = Vec::new();
     let mut unused = Vec::new();
     for name in root.names()?.into_iter().map(PathBuf::from) {
-        let is_clock_folder = name.to_str().is_some_and(|name| name.starts_with(FOLDER) && name != CANARY);
+        let is_clock_folder = name.to_str().is_some_and(|name| name.starts_with(FOLDER));
         if !is_clock_folder {
             continue;
         }
@@ -168,7 +144,6 @@ fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result
         }
     }
 
-    let name = PathBuf::from(machine.folder());
     let found = match used.as_slice() {
         [] => find_unused(root, &unused, machine)?,
         [only] if is_used_with_our_clock(root, only, machine, file_system)? => Some(only.clone()),
@@ -176,22 +151,24 @@ fn find_now(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result
     };
     unused.retain(|path| Some(path) != found.as_ref());
 
-    let own = found.unwrap_or_else(|| name.clone());
+    let own = found.unwrap_or_else(|| machine.folder().into());
     let is_in_use = !used.is_empty();
-    let new_name =
-        if is_in_use { guests::name_for_guest(root, &own, machine) } else { (own != name).then_some(name) };
-
     let stamp = match machine.stamp() {
         None => Stamp::Current,
         Some(boot) => classify(read_stamp(root, &own)?.as_deref(), boot, is_in_use),
     };
-    Ok(Folders { own, new_name, is_in_use, abandoned: unused, stamp })
+    Ok(Folders { own, abandoned: unused, stamp })
 }
 
 /// Finds an unused folder of our clock, which may have locks that were left to expire.
 fn find_unused(root: &Folder, unused: &[PathBuf], machine: &Machine) -> Result<Option<PathBuf>> {
     for folder in unused {
-        if machine.shares_boot(folder) && has_our_clock(folder, read_offsets(root, folder)?, machine) {
+        if !machine.shares_boot(folder) {
+            continue;
+        }
+
+        require_comparable_offsets(root, folder, machine)?;
+        if has_our_clock(folder, read_offsets(root, folder)?, machine) {
             return Ok(Some(folder.clone()));
         }
     }
@@ -213,11 +190,32 @@ fn is_used_with_our_clock(
         return Ok(false);
     }
 
-    // A client up to 0.2.9 ignores the record, which may be left from an earlier namespace.
-    let is_confirmed =
-        implied_offsets(folder).is_some() || unless_denied(is_locked(root, folder, OFFSETS, OFlags::RDONLY))?;
+    require_comparable_offsets(root, folder, machine)?;
+
+    // A record that no user has confirmed may be left from an earlier namespace.
+    let is_confirmed = implied_offsets(folder).is_some() || is_locked(root, folder, OFFSETS, OFlags::RDONLY)?;
     let offsets = if is_confirmed { read_offsets(root, folder)? } else { None };
     Ok(has_our_clock(folder, offsets, machine))
+}
+
+/// Fails if a folder records its offsets, but ours are unknown. Its name does not show whether it
+/// has our clock, so we may neither use it nor discard its locks.
+fn require_comparable_offsets(root: &Folder, name: &Path, machine: &Machine) -> Result<()> {
+    if machine.offsets().is_some() {
+        return Ok(());
+    }
+    let Some(folder) = root.folder(name)? else { return Ok(()) };
+    if !folder.has(OFFSETS)? {
+        return Ok(());
+    }
+
+    let problem = format!(
+        "cannot tell whether the locks in {} use this process's clock, because the offsets of its time \
+         namespace are unknown; let it read /proc/self/timens_offsets and /proc/self/ns/time_for_children, \
+         or use another directory",
+        folder.path.display()
+    );
+    Err(Failure::new(NodeErrorKind::Foreign, problem))
 }
 
 /// Compares a folder of our kernel with our clock. The offsets take precedence, because the kernel
@@ -235,7 +233,7 @@ fn read_offsets(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
     }
 
     let Some(folder) = root.folder(name)? else { return Ok(None) };
-    unless_denied(folder.read(OFFSETS))
+    folder.read(OFFSETS)
 }
 
 fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
@@ -268,8 +266,7 @@ fn is_locked(root: &Folder, name: &Path, file_name: &str, access: OFlags) -> Res
 fn foreign(root: &Path, folder: &Path) -> Failure {
     let problem = format!(
         "{} is in use by processes with another clock ({} is locked). They run in another time namespace \
-         or on another machine, and cannot share locks with this one; use another directory. If they are \
-         containers of this machine with version 0.2.9 or earlier, upgrade them instead",
+         or on another machine, and cannot share locks with this one; use another directory",
         root.display(),
         root.join(folder).join("alive").display()
     );
@@ -340,44 +337,83 @@ mod tests {
 
             let guest = in_namespace(&root, 9, 0);
             assert!(has_record(&guest) && user.is_in_place(), "{namespace}");
-            assert_eq!(guest.folder_path(), user.folder_path());
+            assert_eq!(guest.folder.path, user.folder.path);
         }
+    }
+
+    fn find_as(root: &TempDir, machine: &Machine) -> Result<Folders> {
+        let folder = Root { path: root.path().to_owned(), may_be_created: false }.open(false)?.unwrap();
+        find(&folder, machine, FileSystem::of(&folder, root.path())?)
+    }
+
+    #[test]
+    fn guest_keeps_out_a_reused_id_with_another_clock() {
+        let root = TempDir::new().unwrap();
+        let first = in_namespace(&root, 7, 0);
+        let _guest = in_namespace(&root, 8, 0);
+        drop(first);
+
+        assert!(find_as(&root, &Machine::with_offset(7, 60)).is_err());
+        assert!(find_as(&root, &Machine::with_offset(7, 0)).is_ok());
     }
 
     #[test]
     #[cfg(feature = "testing")]
-    fn released_client_with_a_reused_id_is_refused_beside_a_guest() {
+    fn unknown_offsets_are_refused_by_a_folder_that_records_them() {
         let root = TempDir::new().unwrap();
-        let first = in_namespace(&root, 7, 0);
-        let guest = in_namespace(&root, 8, 0);
-        drop(first);
+        let assert_refused = || {
+            for namespace in [7, 8] {
+                let failure = find_as(&root, &Machine::new("A".to_owned(), namespace)).err().unwrap();
+                assert_eq!(failure.kind, NodeErrorKind::Foreign);
+                assert!(failure.detail.contains("/proc/self/timens_offsets"), "{}", failure.detail);
+            }
+        };
 
-        // A machine without offsets decides by the folder's name, as 0.2.9 does.
-        let file_system = FileSystem::of(&guest.root, root.path()).unwrap();
-        assert!(find(&guest.root, &Machine::new("A".to_owned(), 7), file_system).is_err());
-        assert!(find(&guest.root, &Machine::with_offset(7, 0), file_system).is_ok());
+        let user = in_namespace(&root, 7, 0);
+        assert_refused();
+
+        // The folder may still have locks that were left to expire.
+        drop(user);
+        assert_refused();
+        assert!(find_as(&root, &Machine::new("B".to_owned(), 7)).is_ok(), "a reboot ends the refusal");
     }
 
     #[test]
-    fn guest_keeps_the_name_that_a_released_client_may_be_using() {
-        let root = TempDir::new().unwrap();
-        let first = in_namespace(&root, 7, 0);
-
-        // Every released client does this when it starts.
-        first.root.remove(CANARY).unwrap();
-        let _second = in_namespace(&root, 7, 0);
-
-        assert_eq!(in_namespace(&root, 8, 0).folder.path, first.folder.path);
-    }
-
-    #[test]
-    fn sticky_directory_gets_no_canary() {
+    fn unreadable_offsets_are_refused() {
         use std::os::unix::fs::PermissionsExt as _;
 
-        let root = TempDir::new().unwrap();
-        fs::set_permissions(&root, fs::Permissions::from_mode(0o1777)).unwrap();
+        // Root can read every file.
+        if rustix::process::geteuid().is_root() {
+            return;
+        }
 
-        assert!(!in_namespace(&root, 7, 0).root.has(CANARY).unwrap());
+        let root = TempDir::new().unwrap();
+        let user = in_namespace(&root, 7, 0);
+        fs::set_permissions(user.folder.path.join(OFFSETS), fs::Permissions::from_mode(0o000)).unwrap();
+
+        let failure = find_as(&root, &Machine::with_offset(7, 60)).err().unwrap();
+        assert_eq!(failure.kind, NodeErrorKind::Denied);
+    }
+
+    #[test]
+    fn canary_is_removed_from_a_directory_in_use() {
+        let root = TempDir::new().unwrap();
+        let _first = in_namespace(&root, 7, 0);
+        let canary = root.path().join("clock-canary");
+        fs::create_dir(&canary).unwrap();
+
+        let _second = in_namespace(&root, 7, 0);
+        assert!(!canary.exists());
+    }
+
+    #[test]
+    fn folder_named_after_no_namespace_keeps_its_locks() {
+        let root = TempDir::new().unwrap();
+        add_record(&in_namespace(&root, 7, 0));
+        fs::rename(root.path().join("clock-A-7"), root.path().join("clock-A-1")).unwrap();
+
+        let users = [8, HOST].map(|namespace| in_namespace(&root, namespace, 0));
+        assert!(users.iter().all(has_record));
     }
 
     #[test]
@@ -387,8 +423,7 @@ mod tests {
             let user = in_namespace(&root, 7, first);
             add_record(&user);
 
-            let machine = Machine::with_offset(7, second);
-            assert!(find(&user.root, &machine, FileSystem::of(&user.root, root.path()).unwrap()).is_err());
+            assert!(find_as(&root, &Machine::with_offset(7, second)).is_err());
             drop(user);
             assert!(!has_record(&in_namespace(&root, 7, second)));
         }
@@ -396,79 +431,56 @@ mod tests {
 
     #[test]
     #[cfg(feature = "testing")]
-    fn record_says_nothing_about_a_released_client() {
+    fn unconfirmed_record_is_not_trusted() {
         let root = TempDir::new().unwrap();
-        drop(in_namespace(&root, 7, 0));
 
-        // This client may be in a later namespace with the same id, and with any offset.
+        // This user may have any offsets, whatever an earlier namespace with its id has recorded.
         let user = open_as(&root, &Machine::new("A".to_owned(), 7), Access::Write).unwrap();
-        let file_system = FileSystem::of(&user.root, root.path()).unwrap();
-        assert!(find(&user.root, &Machine::with_offset(8, 0), file_system).is_err());
+        fs::write(user.folder.path.join(OFFSETS), "0 0 0 0").unwrap();
+        assert!(find_as(&root, &Machine::with_offset(8, 0)).is_err());
 
-        // A current client of that later namespace corrects the record.
+        // A client of the same namespace that knows its offsets corrects the record.
         let _shifted = in_namespace(&root, 7, 60);
-        assert!(find(&user.root, &Machine::with_offset(8, 0), file_system).is_err());
-        assert!(find(&user.root, &Machine::with_offset(7, 60), file_system).is_ok());
+        assert!(find_as(&root, &Machine::with_offset(8, 0)).is_err());
+        assert!(find_as(&root, &Machine::with_offset(8, 60)).is_ok());
     }
 
     #[test]
     fn folder_is_usable_if_its_offsets_cannot_be_written() {
         let root = TempDir::new().unwrap();
-        let record = add_record(&in_namespace(&root, HOST, 0));
+        let folder = root.path().join("clock-A-7");
 
         // Nested too deeply to be removed, this takes the place of the temporary file.
-        let obstacle = record.parent().unwrap().with_file_name("offsets.new");
-        fs::create_dir_all(obstacle.join("a/".repeat(20))).unwrap();
+        fs::create_dir_all(folder.join("offsets.new").join("a/".repeat(20))).unwrap();
 
+        let user = in_namespace(&root, 7, 0);
+        add_record(&user);
+        assert!(!folder.join(OFFSETS).exists());
         assert!(has_record(&in_namespace(&root, 7, 0)));
-        assert!(record.exists(), "the folder keeps the name that implies its offsets");
-    }
-
-    #[test]
-    fn folder_is_usable_if_it_cannot_be_renamed() {
-        let root = TempDir::new().unwrap();
-        let user = in_namespace(&root, HOST, 0);
-        let machine = Machine::with_offset(7, 0);
-        let mut folders =
-            find(&user.root, &machine, FileSystem::of(&user.root, root.path()).unwrap()).unwrap();
-
-        // A folder that is not empty cannot be replaced.
-        fs::create_dir_all(root.path().join("taken/locks")).unwrap();
-        folders.new_name = Some("taken".into());
-
-        assert_eq!(folders.prepare(&user.root, &machine).unwrap().path, user.folder.path);
-    }
-
-    /// A released client knows no offsets, and looks for the name of its own namespace.
-    #[test]
-    #[cfg(feature = "testing")]
-    fn released_clients_of_the_same_namespace_share_the_folder() {
-        let root = TempDir::new().unwrap();
-        let released =
-            |namespace| open_as(&root, &Machine::new("A".to_owned(), namespace), Access::Write).unwrap();
-        let record = add_record(&released(7));
-
-        let upgraded = in_namespace(&root, 7, 0);
-        assert!(has_record(&upgraded) && has_record(&released(7)));
-        drop(upgraded);
-
-        assert!(open_as(&root, &Machine::with_offset(8, 0), Access::Read).is_some());
-        assert!(record.exists(), "a query changes nothing");
-
-        drop(in_namespace(&root, 8, 0));
-        assert!(has_record(&released(8)));
+        assert!(find_as(&root, &Machine::with_offset(8, 0)).is_err(), "only the name is known");
     }
 
     #[test]
     #[cfg(feature = "testing")]
-    fn clients_without_stamps_share_the_folder() {
+    fn folder_without_offsets_belongs_to_the_namespace_in_its_name() {
         let root = TempDir::new().unwrap();
-        let released = || open_as(&root, &Machine::new("any".to_owned(), 0), Access::Write).unwrap();
-        let record = add_record(&released());
-        assert_eq!(on_boot(&root, "A").folder.path, released().folder.path);
+        let without_offsets = || open_as(&root, &Machine::new("A".to_owned(), 7), Access::Write).unwrap();
+        add_record(&without_offsets());
+
+        assert!(has_record(&without_offsets()));
+        assert!(has_record(&in_namespace(&root, 7, 0)));
+    }
+
+    #[test]
+    #[cfg(feature = "testing")]
+    fn unstamped_folder_keeps_its_locks() {
+        let root = TempDir::new().unwrap();
+        let unstamped = || open_as(&root, &Machine::new("any".to_owned(), 0), Access::Write).unwrap();
+        let record = add_record(&unstamped());
+        assert_eq!(on_boot(&root, "A").folder.path, unstamped().folder.path);
         assert!(record.exists(), "a folder without a stamp may be of this boot");
 
-        let user = released();
+        let user = unstamped();
         drop(on_boot(&root, "B"));
         assert!(user.is_in_place() && record.exists(), "a folder in use is of this boot");
         drop(user);

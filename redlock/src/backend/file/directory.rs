@@ -4,7 +4,6 @@
 //! lock                   held while the directory is set up, and while `mark` is changed
 //! mark                   an upper bound on all fencing counters; survives a power failure
 //! periods/               one file for each period record; survives a power failure
-//! clock-canary/          outside the initial time namespace: empty, and removed by older clients
 //! clock-BOOT-NAMESPACE/  the locks that use this clock; folders of other clocks are removed
 //!     alive              locked by every process that uses these locks
 //!     boot               on macOS, where BOOT is always `any`: the id of the boot
@@ -20,8 +19,8 @@
 //! its own folder, so records damaged by a power failure are never read.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{FlockOperation, OFlags, flock, fstat, stat};
 use rustix::io::Errno;
@@ -75,10 +74,6 @@ pub(super) struct OpenDirectory {
     pub(super) root: Folder,
     /// The folder of this clock.
     pub(super) folder: Folder,
-    /// The path that a user from another time namespace may give to that folder.
-    shared_path: Option<PathBuf>,
-    /// Whether the folder has been found at `shared_path`.
-    is_renamed: AtomicBool,
     pub(super) locks: Folder,
     pub(super) new: Folder,
     /// Device and inode of the directory.
@@ -155,8 +150,6 @@ impl OpenDirectory {
 
         let directory = Self {
             root,
-            shared_path: clock_folder::shared_name(&folder.path),
-            is_renamed: AtomicBool::new(false),
             folder,
             locks,
             new,
@@ -177,33 +170,21 @@ impl OpenDirectory {
     /// Whether the directory is still at its path, where other processes find it. It may have been
     /// removed, replaced or moved.
     pub(super) fn is_in_place(&self) -> bool {
-        if self.is_missing_at(self.folder_path()) {
-            // Other processes find the folder under its shared name too.
-            if self.shared_path.as_ref().is_none_or(|shared| self.is_missing_at(shared)) {
-                return false;
-            }
-            self.is_renamed.store(true, Ordering::Relaxed);
+        if self.has_left_its_path() {
+            return false;
         }
 
         // A removed folder has no links.
         fstat(&self.locks).is_ok_and(|locks| locks.st_nlink > 0)
     }
 
-    /// Whether this path certainly does not lead to the folder of this clock.
-    fn is_missing_at(&self, path: &Path) -> bool {
-        match stat(path.join("alive")) {
+    /// Whether the path of this clock's folder certainly no longer leads to it.
+    fn has_left_its_path(&self) -> bool {
+        match stat(self.folder.path.join("alive")) {
             Ok(found) => fstat(&self.alive).is_ok_and(|ours| !is_same_file(&found, &ours)),
             Err(Errno::NOENT | Errno::NOTDIR) => true,
             // Other errors do not prove that the directory is gone.
             Err(_) => false,
-        }
-    }
-
-    /// The path at which the folder of this clock was last found.
-    pub(super) fn folder_path(&self) -> &Path {
-        match &self.shared_path {
-            Some(shared) if self.is_renamed.load(Ordering::Relaxed) => shared,
-            _ => &self.folder.path,
         }
     }
 
@@ -252,9 +233,9 @@ impl OpenDirectory {
 
         let lock = match self.folder.lock_file("floor.lock") {
             Err(failure) if may_be_full(&failure) => {
-                // Clients up to 0.2.3 did not create `floor.lock` during setup, and now the file
-                // system has no inode left for it. As long as that file is missing, no other
-                // process can be replacing the floor, so we can write it in place.
+                // A stored folder may lack `floor.lock`, and now the file system has no inode left
+                // for it. As long as that file is missing, no other process can be replacing the
+                // floor, so we can write it in place.
                 if self.raise_floor_in_place(counter)? && !self.folder.has("floor.lock")? {
                     return Ok(true);
                 }
@@ -270,8 +251,8 @@ impl OpenDirectory {
             return Ok(true);
         }
 
-        // Prefer replacing the file to writing in place, because clients up to 0.2.3 report damage
-        // if their read overlaps a write.
+        // Prefer replacing the file to writing in place, because a read that overlaps a write fails
+        // its checksum, and is repeated only a few times.
         match self.folder.replace("floor", &encode_number(counter), false) {
             Err(failure) if may_be_full(&failure) => self.raise_floor_in_place(counter),
             replaced => replaced.map(|()| true),

@@ -3,7 +3,7 @@
 
 #[cfg(unix)]
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The id of the machine's own time namespace, which is a constant of the kernel.
 const INITIAL_TIME_NAMESPACE: u64 = 0xEFFF_FFFA;
@@ -39,9 +39,9 @@ impl Machine {
         Self { boot_id: "A".to_owned(), time_namespace, offsets, stamp: None }
     }
 
-    /// Creates an identity whose folder has the same name after every boot. We must keep that name
-    /// on macOS, because clients up to 0.2.0 use it, and they refuse a directory in which another
-    /// folder is in use.
+    /// Creates an identity whose folder has the same name after every boot, `clock-any-0`. That
+    /// name is part of the format on macOS: a client refuses a folder with another name while it is
+    /// in use, and discards it afterwards.
     #[cfg(any(target_os = "macos", test))]
     pub(super) fn with_stamp(boot_id: String) -> Self {
         Self { boot_id: "any".to_owned(), time_namespace: 0, offsets: None, stamp: Some(boot_id) }
@@ -122,12 +122,6 @@ impl Machine {
 pub(super) fn implied_offsets(folder: &Path) -> Option<&'static str> {
     let (_, namespace) = parse_folder(folder)?;
     (namespace == INITIAL_TIME_NAMESPACE).then_some(NO_OFFSETS)
-}
-
-/// The name or path of a clock folder, with another time namespace in it.
-pub(super) fn with_namespace(folder: &Path, namespace: u64) -> Option<PathBuf> {
-    let (boot_id, _) = parse_folder(folder)?;
-    Some(folder.with_file_name(format!("{FOLDER}{boot_id}-{namespace}")))
 }
 
 /// The boot id and the time namespace in the name of a clock folder.

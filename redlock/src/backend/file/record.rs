@@ -10,7 +10,7 @@ use crate::node::Description;
 
 /// The first line of a record, with the version of its format.
 const TITLE: &str = "redlock lock 2";
-/// The title of records without a description, which other clients may still write.
+/// The title of stored records that have no line for a description. It is only read.
 const TITLE_WITHOUT_DESCRIPTION: &str = "redlock lock 1";
 /// The placeholder for a missing owner.
 const NOBODY: &str = "----------------------------------------";

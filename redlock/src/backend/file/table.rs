@@ -179,7 +179,7 @@ impl OpenDirectory {
     }
 
     pub(super) fn path(&self, key: &Key) -> PathBuf {
-        self.folder_path().join("locks").join(&key.file)
+        self.folder.path.join("locks").join(&key.file)
     }
 }
 
