@@ -125,10 +125,6 @@ impl LockRequest {
                 Ok(count) => count,
                 Err(refusal) => return Ok(refusal),
             };
-            if count.is_some() && attempt.is_in_open_sweep() {
-                attempt.end_open_sweep().await.map_err(|error| shared.failed(error))?;
-                continue;
-            }
 
             // The lock ends with the session, so the session must outlast the TTL.
             if !self.is_raise() {
@@ -186,26 +182,6 @@ impl Attempt<'_> {
     /// A held lock prevents its counter from being swept, so renewals are not affected.
     fn depends_on_sweeps(&self) -> bool {
         self.seen.lock.is_none() || self.seen.counter_value().is_none()
-    }
-
-    /// Whether a 0.2.0 client's unfinished sweep could remove the counter without us noticing. See
-    /// [`Swept`].
-    fn is_in_open_sweep(&self) -> bool {
-        if !self.depends_on_sweeps() || self.pin.is_some() {
-            return false;
-        }
-
-        self.seen.counter.is_some_and(|(counter, _)| self.swept.may_remove(counter.value))
-    }
-
-    async fn end_open_sweep(&self) -> Result<(), Error> {
-        let mut writer = self.swept.advance(self.shared, self.session, 0)?;
-        match writer.commit().await.map_err(Error::from) {
-            Ok(_) => Ok(()),
-            // The next attempt reads the new state.
-            Err(error) if is_conflict(&error) => Ok(()),
-            Err(error) => Err(error),
-        }
     }
 
     /// Computes the counter to store. Returns `None` if the counter is not to be changed, and a

@@ -106,7 +106,7 @@ fn next_listing(shared: &ZooKeeperState) -> Instant {
     shared.env.now().saturating_add(wait)
 }
 
-/// Removes counters that earlier clients have left behind, if this session is one of those selected
+/// Removes counters that other clients have left behind, if this session is one of those selected
 /// to sweep.
 ///
 /// This is needed because a short-lived client exits before its own counters expire, and before

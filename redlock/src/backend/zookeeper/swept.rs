@@ -6,10 +6,9 @@
 //! version check. Each removal therefore bumps the version of this znode. A write reads that
 //! version before it reads the counter, and then checks either the version or a [pin](super::pin).
 //!
-//! Clients of version 0.2.0 can sweep in two steps: they first write the value, and then keep
-//! removing counters for as long as the version is unchanged. Such a sweep is called *open*. A `+`
-//! before the value means that no sweep is open. Clients of all versions parse the `+` as the
-//! number's sign.
+//! The value is written with a leading `+`, and read with or without it. The sign says that the
+//! counters were removed in the same transaction. Without it, a client that shares the ensemble
+//! during a rolling upgrade takes the sweep for unfinished, and spends a write on ending it.
 
 use futures::FutureExt as _;
 use zookeeper_client::{Error, MultiWriter};
@@ -24,8 +23,6 @@ pub(super) struct Swept {
     /// The highest value that any removed counter may have had.
     pub(super) value: u64,
     pub(super) version: i32,
-    /// Whether a client of version 0.2.0 may still be removing counters.
-    is_open: bool,
 }
 
 impl Swept {
@@ -36,17 +33,11 @@ impl Swept {
     ) -> impl Future<Output = Result<Self, Error>> {
         session.client.get_data(&shared.tree.swept()).map(|reply| {
             let (data, stat) = reply?;
-            let is_open = stat.version != 0 && !data.starts_with(b"+");
-            Ok(Self { value: number(&data), version: stat.version, is_open })
+            Ok(Self { value: number(&data), version: stat.version })
         })
     }
 
-    /// Whether an open sweep could remove a counter with this value without changing the version.
-    pub(super) fn may_remove(self, counter: u64) -> bool {
-        self.is_open && counter <= self.value
-    }
-
-    /// Begins a transaction that may remove counters up to `highest`. It ends any open sweep.
+    /// Begins a transaction that may remove counters up to `highest`.
     pub(super) fn advance<'a>(
         self,
         shared: &ZooKeeperState,

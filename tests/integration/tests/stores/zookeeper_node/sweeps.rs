@@ -46,7 +46,7 @@ fn token_rises_after_a_sweep() {
         eventually("the counter is removed", || ensemble.data(COUNTER).unwrap().is_none());
     });
     let stored = String::from_utf8(ensemble.data(SWEPT).unwrap().unwrap()).unwrap();
-    assert_eq!(stored.parse(), Ok(last), "every release reads the value in this way");
+    assert_eq!(stored, format!("+{last}"));
 }
 
 #[test]
@@ -81,20 +81,18 @@ fn short_lived_clients_remove_only_expired_counters() {
     assert!(tokens(&holder, "early-0", LIMIT).0 > highest);
 }
 
-/// Version 0.2.0 stores the highest value first, and deletes in a later transaction.
 #[test]
-fn token_rises_beside_a_sweep_in_two_steps() {
+fn swept_value_is_read_with_or_without_its_sign() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let (_, last) = tokens(&client(&ensemble.url(), "app"), "job", LIMIT);
-    let (runtime, sweeper) = plain_client(&ensemble);
-    let announced = runtime.block_on(sweeper.set_data(SWEPT, last.to_string().as_bytes(), None)).unwrap();
-    assert_token_rises(&ensemble, || {
-        let mut writer = sweeper.new_multi_writer();
-        writer.add_check_version(SWEPT, announced.version).unwrap();
-        writer.add_delete(COUNTER, Some(0)).unwrap();
-        let refusal = runtime.block_on(writer.commit()).unwrap_err();
-        assert_eq!(zookeeper_client::Error::from(refusal), zookeeper_client::Error::BadVersion);
-    });
+    let (node, (_runtime, sweeper)) = (client(&ensemble.url(), "app"), plain_client(&ensemble));
+    let mut highest = tokens(&node, "other", LIMIT).1;
+
+    for (lock, sign) in [("unsigned", ""), ("signed", "+")] {
+        // The clock alone would give a smaller token than this.
+        highest += 3_600_000_000;
+        block_on(sweeper.set_data(SWEPT, format!("{sign}{highest}").as_bytes(), None)).unwrap();
+        assert!(tokens(&node, lock, LIMIT).0 > highest, "{lock}");
+    }
 }
 
 #[test]
@@ -144,7 +142,7 @@ fn constant_sweeps_starve_no_acquire() {
     eventually("no pin is left", || ensemble.children(COUNTER).unwrap().is_empty());
 }
 
-/// The sweeper knows no pins, as in released versions.
+/// The sweeper does not look for pins, so only ZooKeeper itself protects the counter.
 #[test]
 fn token_rises_beside_a_pin() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
