@@ -28,8 +28,10 @@ pub(crate) const ROSTER: &str = "#redlock:aux:roster";
 /// server's AOF, not in its memory. It cannot collide with a lock's auxiliary keys, because those
 /// contain a brace.
 pub(crate) const SIGNATURE: &str = "#redlock:aux:signature";
-/// Like [`SIGNATURE`], but without the time. Clients up to version 0.2.0 read this key.
-pub(crate) const LEGACY_SIGNATURE: &str = "#redlock:aux:log";
+/// A second key that is written along with [`SIGNATURE`], and never read. Redis wraps a script's
+/// writes in a transaction only if there are several, and a replay that drops the transactions of
+/// locks must drop the signature too.
+pub(crate) const SIGNATURE_COMPANION: &str = "#redlock:aux:log";
 
 /// The main key that an auxiliary key belongs to.
 pub(crate) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
@@ -180,7 +182,7 @@ mod tests {
             prop_assert_eq!(one == other, one_main == other_main);
             prop_assert_eq!(one == other, auxiliary(&one_main) == auxiliary(&other_main));
             prop_assert_ne!(&auxiliary(&one_main), &other_main);
-            for own in [MARKER, TOP, ROSTER, SIGNATURE, LEGACY_SIGNATURE] {
+            for own in [MARKER, TOP, ROSTER, SIGNATURE, SIGNATURE_COMPANION] {
                 prop_assert_ne!(&other_main[..], own.as_bytes());
                 prop_assert_ne!(&auxiliary(&one_main)[..], own.as_bytes());
             }

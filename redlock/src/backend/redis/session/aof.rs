@@ -158,7 +158,7 @@ pub(crate) fn sign<'a>(
         let arguments = vec![
             hash.into(),
             2.into(),
-            keys::LEGACY_SIGNATURE.into(),
+            keys::SIGNATURE_COMPANION.into(),
             keys::SIGNATURE.into(),
             process.into(),
         ];

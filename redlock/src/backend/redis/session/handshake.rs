@@ -1,8 +1,7 @@
 //! Sets up a session, in two round trips if the server has a valid marker and our scripts.
 //!
 //! 1. Logs in, loads `echo.lua` if it may be missing, and reads the clock, the ids, the marker and
-//!    the evidence about the AOF. A node's first setup also checks the user's permissions, and
-//!    whether the server has any short [`Receipt`].
+//!    the evidence about the AOF. A node's first setup also checks the user's permissions.
 //! 2. Tests for the scripts or loads them, signs the AOF, and runs the first probe. Then takes the
 //!    preflight readings if the permissions are known, or else checks the permissions. Finally
 //!    reads the process id again.
@@ -22,7 +21,7 @@ use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join
 use super::carry_over::carry_over;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview, Readings};
-use super::script_loading::{Bundle, Receipt, ScriptStep, has_short_receipts, load_echo};
+use super::script_loading::{Bundle, ScriptStep, load_echo};
 use super::server_reads::{read_clock, read_server};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
@@ -52,19 +51,6 @@ pub(crate) struct Facts {
     /// The user's permissions. Only set if the second round trip should take the preflight
     /// readings.
     permissions: Option<Checked>,
-    /// Whether the server has any short receipt for clients with these settings. Only a node's
-    /// first setup checks this.
-    has_short_receipts: Option<bool>,
-}
-
-/// The result of the second round trip: a session, or what the server is missing.
-type Opened = Result<Session, Missing>;
-
-/// What the server is missing when [`ScriptStep::Test`] fails.
-enum Missing {
-    /// Only the receipt. The probe script ran, so the other scripts are probably loaded too.
-    Receipt,
-    Scripts,
 }
 
 /// Sets up a session on a connection. Each step has its own timeout, and nothing is written before
@@ -98,11 +84,12 @@ pub(crate) fn set_up<'a>(
         let bundle = Bundle::new(state, &facts.server, &facts.marker);
         let mut session = None;
         if !lacks_scripts {
-            session = open_with_receipt(state, config, connection, &facts, &bundle).await?;
+            let test = open(state, config, connection, &facts, &bundle, bundle.prepare_test());
+            session = state.dialer.step("the test for the scripts", test).await?;
         }
         if session.is_none() {
             let load = open(state, config, connection, &facts, &bundle, bundle.prepare_load());
-            session = with_load_timeout(state, load).await?.ok();
+            session = with_load_timeout(state, load).await?;
         }
         let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
         state.is_new.store(false, Ordering::Relaxed);
@@ -115,46 +102,12 @@ pub(crate) fn set_up<'a>(
     })
 }
 
-/// Opens a session without loading the scripts. Returns `None` unless a receipt shows that the
-/// server has them.
-async fn open_with_receipt(
-    state: &NodeState,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    facts: &Facts,
-    bundle: &Bundle,
-) -> Result<Option<Session>, Failure> {
-    let test = |receipt| {
-        let opened = open(state, config, connection, facts, bundle, bundle.prepare_test(receipt));
-        state.dialer.step("the test for the scripts", opened)
-    };
-
-    if facts.has_short_receipts == Some(true) {
-        match test(Receipt::Short).await? {
-            Ok(session) => return Ok(Some(session)),
-            Err(Missing::Scripts) => return Ok(None),
-            // An older client loaded the scripts for this marker, so try the full receipt. One more
-            // round trip is much cheaper than loading all scripts again.
-            Err(Missing::Receipt) => {}
-        }
-    }
-
-    let Ok(session) = test(Receipt::Full).await? else { return Ok(None) };
-
-    // Add the short receipt, but only in a first setup. Later ones do not look for it, so they do
-    // not know that it is missing.
-    if facts.has_short_receipts.is_some() {
-        bundle.leave_short_receipt(connection);
-    }
-    Ok(Some(session))
-}
-
 /// Runs `load` with a timeout that grows each time it expires. If all clients of a slow server kept
 /// giving up and loading again, the server would stay too slow for any of them to succeed.
 async fn with_load_timeout(
     state: &NodeState,
-    load: BoxFuture<'_, Result<Opened, Failure>>,
-) -> Result<Opened, Failure> {
+    load: BoxFuture<'_, Result<Option<Session>, Failure>>,
+) -> Result<Option<Session>, Failure> {
     let factor = state.load_timeout_factor.load(Ordering::Relaxed);
     let in_time = state.dialer.long_step(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
 
@@ -190,10 +143,9 @@ fn read_facts<'a>(
         // before it is examined, which discards the readings.
         let is_examined_next = is_first_attempt && state.protections.preflight();
         let permissions = run_if(is_examined_next, || preflight::permissions(connection));
-        let receipts = run_if(is_first_attempt, || has_short_receipts(connection, config));
 
-        let (echo, (selected, clock, server), stored, evidence, (permissions, has_short_receipts)) =
-            join5(echo, identify, stored, evidence, join(permissions, receipts)).await;
+        let (echo, (selected, clock, server), stored, evidence, permissions) =
+            join5(echo, identify, stored, evidence, permissions).await;
 
         // Check the server's identity first, because that error would explain why the other
         // commands failed.
@@ -224,7 +176,7 @@ fn read_facts<'a>(
         // the retry would then be sent after the handshake's last command.
         let permissions = if server.accepts_batches() { permissions.flatten() } else { None };
 
-        Ok(Facts { server, marker, aof, replay, clock, permissions, has_short_receipts })
+        Ok(Facts { server, marker, aof, replay, clock, permissions })
     })
 }
 
@@ -233,7 +185,7 @@ fn run_if<F: Future>(is_needed: bool, start: impl FnOnce() -> F) -> OptionFuture
     is_needed.then(start).into()
 }
 
-/// The second round trip.
+/// The second round trip. Returns `None` if the server lacks the scripts.
 fn open<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
@@ -241,7 +193,7 @@ fn open<'a>(
     facts: &'a Facts,
     bundle: &'a Bundle,
     scripts: ScriptStep,
-) -> BoxFuture<'a, Result<Opened, Failure>> {
+) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
 
@@ -270,10 +222,7 @@ fn open<'a>(
         }
 
         let clocks = [facts.clock, clock?];
-        let Some(hashes) = hashes? else {
-            let has_probe_script = identity.is_some() && *marker != Marker::Unguarded;
-            return Ok(Err(if has_probe_script { Missing::Receipt } else { Missing::Scripts }));
-        };
+        let Some(hashes) = hashes? else { return Ok(None) };
         connection.set_echo_script(Some(hashes.echo.clone()));
 
         // A server or proxy that rewrites scripts reports different hashes, so the calls above used
@@ -285,7 +234,7 @@ fn open<'a>(
         }
 
         let preview = preview.map(|(permissions, readings)| Preview { clocks, permissions, readings });
-        Ok(Ok(Session {
+        Ok(Some(Session {
             connection: Arc::clone(connection),
             config: config.clone(),
             server: server.clone(),

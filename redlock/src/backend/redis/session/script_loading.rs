@@ -1,9 +1,9 @@
 //! Loads the scripts of a connection.
 //!
 //! Loading them costs the server as much as a hundred rounds, so only the first client does it. Our
-//! ACL rule does not allow `SCRIPT EXISTS`, so that client finishes by loading *receipts*: empty
-//! scripts whose presence shows that all the others are loaded. Later clients call a [`Receipt`],
-//! and skip loading if the server knows it. A server without ids gets the scripts on every
+//! ACL rule does not allow `SCRIPT EXISTS`, so that client finishes by loading a *receipt*: an
+//! empty script whose presence shows that all the others are loaded. Later clients call the
+//! receipt, and skip loading if the server knows it. A server without ids gets the scripts on every
 //! connection.
 //!
 //! Safety does not depend on receipts. If a script is missing anyway, the first `NOSCRIPT` error
@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use fred::bytes_utils::Str;
-use futures::future::{BoxFuture, FutureExt as _, join};
+use futures::future::{BoxFuture, join};
 
 use super::marker::Marker;
 use super::state::NodeState;
@@ -33,18 +33,7 @@ const ECHO: &str = include_str!("../codec/scripts/echo.lua");
 /// A hash that identifies this build's scripts without having to render them. The crate's version
 /// is not enough, because different builds from git can share it. After a script has changed, the
 /// test `revision_matches_the_scripts` prints the new value.
-const REVISION: &str = "c7e22e0fbbe71598313849a94f3dcc03a07e1dd5";
-
-/// An empty script which shows that a server has all scripts of a [`Bundle`].
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Receipt {
-    /// Lists the hash of every script. It is costly to compute, but versions up to 0.2.7 load and
-    /// call only this one.
-    Full,
-    /// Contains only the process id, the [`REVISION`] and a digest of the scripts' inputs, so it is
-    /// cheap to compute at startup.
-    Short,
-}
+const REVISION: &str = "ca1bdd85b751502d6d9b89e3a32797b8923cf5a2";
 
 /// How a session setup makes sure that the server has the scripts.
 ///
@@ -61,7 +50,6 @@ pub(crate) enum ScriptStep {
 pub(crate) struct Bundle {
     inputs: Arc<ScriptInputs>,
     is_guarded: bool,
-    revision_script: String,
     pub(crate) hashes: Hashes,
 }
 
@@ -77,37 +65,30 @@ impl Bundle {
         let inputs = Arc::new(inputs);
         let sign = hash_of(&aof::script(&inputs.server));
         let hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
-        Self { inputs, is_guarded, revision_script: revision_script(config), hashes }
+        Self { inputs, is_guarded, hashes }
     }
 
-    fn full_receipt(&self) -> String {
-        let operations = Script::ALL.map(|script| self.hashes.of(script));
-        let check = hash_of(preflight::SCRIPT);
-
-        let mut receipt = format!("-- redlock {}", self.inputs.server.run_id);
-        for hash in operations.into_iter().chain([&self.hashes.sign, &check, &self.hashes.echo]) {
-            receipt.extend([" ", hash]);
-        }
-        receipt + "\n"
-    }
-
-    fn short_receipt(&self) -> String {
+    /// The text of the receipt. It names the scripts by their [`REVISION`] and their inputs,
+    /// because rendering them would slow every start down.
+    fn receipt(&self) -> String {
         format!("-- redlock {} {REVISION} {}\n", self.inputs.server.run_id, self.inputs.digest())
     }
 
-    pub(crate) fn prepare_test(&self, receipt: Receipt) -> ScriptStep {
-        let text = match receipt {
-            Receipt::Full => self.full_receipt(),
-            Receipt::Short => self.short_receipt(),
-        };
-        ScriptStep::Test(hash_of(&text))
-    }
-
-    pub(crate) fn prepare_load(&self) -> ScriptStep {
+    /// Renders the scripts, in the order in which they are loaded.
+    fn scripts(&self) -> Vec<String> {
         let mut texts = vec![ECHO.to_owned()];
         texts.extend(Script::ALL.map(|script| self.inputs.render(script)));
         texts.extend([aof::script(&self.inputs.server), preflight::SCRIPT.to_owned()]);
-        texts.extend([self.full_receipt(), self.short_receipt(), self.revision_script.clone()]);
+        texts
+    }
+
+    pub(crate) fn prepare_test(&self) -> ScriptStep {
+        ScriptStep::Test(hash_of(&self.receipt()))
+    }
+
+    pub(crate) fn prepare_load(&self) -> ScriptStep {
+        let mut texts = self.scripts();
+        texts.push(self.receipt());
         ScriptStep::Load(texts)
     }
 
@@ -119,7 +100,7 @@ impl Bundle {
     ) -> Result<Option<Hashes>, Failure> {
         match step {
             ScriptStep::Test(receipt) => {
-                let is_loaded = call_empty_script(connection, receipt).await.is_ok();
+                let is_loaded = connection.command("EVALSHA", vec![receipt.into(), 0.into()]).await.is_ok();
                 Ok(is_loaded.then(|| self.hashes.clone()))
             }
             ScriptStep::Load(texts) => {
@@ -130,18 +111,9 @@ impl Bundle {
         }
     }
 
-    /// Loads [`Receipt::Short`] on a server that only has [`Receipt::Full`], so that later clients
-    /// start faster. Does not wait for the replies.
-    pub(crate) fn leave_short_receipt(&self, connection: &Connection) {
-        for text in [self.short_receipt(), self.revision_script.clone()] {
-            // The first poll sends the command.
-            let _ = connection.call("SCRIPT", vec!["LOAD".into(), text.into()]).now_or_never();
-        }
-    }
-
     /// Loads the scripts unless the server has them, and returns their hashes.
     pub(crate) async fn load_if_missing(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
-        if let Some(hashes) = self.run(connection, self.prepare_test(Receipt::Full)).await? {
+        if let Some(hashes) = self.run(connection, self.prepare_test()).await? {
             return Ok(hashes);
         }
 
@@ -149,31 +121,14 @@ impl Bundle {
         hashes.ok_or_else(|| not_redis("it has lost a script"))
     }
 
-    /// Matches the hashes that the server returned to their scripts, in the order used by
-    /// [`Self::prepare_load`].
+    /// Matches the hashes that the server returned to their scripts, in the order of
+    /// [`Self::scripts`].
     fn assign(&self, hashes: &[Str]) -> Option<Hashes> {
         let (echo, rest) = hashes.split_first()?;
         let (operations, rest) = rest.split_first_chunk()?;
         let sign = rest.first()?;
         Some(Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded))
     }
-}
-
-/// An empty script that is loaded along with every short receipt. It does not depend on the process
-/// or the marker, so a client can call it before it knows them. It includes the settings that would
-/// lead to a different marker, and so to different scripts.
-fn revision_script(config: &RedisConfig) -> String {
-    format!("-- redlock {REVISION} {} {}\n", config.database(), config.restart_guard)
-}
-
-/// Whether the server has any short receipt for these settings. If only older clients have used the
-/// server, it has none, and testing for one would waste a round trip.
-pub(crate) async fn has_short_receipts(connection: &Connection, config: &RedisConfig) -> bool {
-    call_empty_script(connection, hash_of(&revision_script(config))).await.is_ok()
-}
-
-async fn call_empty_script(connection: &Connection, hash: Str) -> Result<(), Failure> {
-    connection.command("EVALSHA", vec![hash.into(), 0.into()]).await.map(drop)
 }
 
 /// Tells a new connection that it can call `echo.lua`. Either the server already has that script,
@@ -268,23 +223,23 @@ mod tests {
 
     #[test]
     fn revision_matches_the_scripts() {
-        let receipts: String = bundles().iter().map(Bundle::full_receipt).collect();
-        let revision = hash_of(&receipts);
+        let scripts: String = bundles().iter().flat_map(Bundle::scripts).collect();
+        let revision = hash_of(&scripts);
         assert!(REVISION == &revision[..], "the scripts have changed; set REVISION to {revision}");
     }
 
     #[test]
-    fn each_process_and_marker_has_its_own_short_receipt() {
+    fn each_process_and_marker_has_its_own_receipt() {
         let bundles = bundles();
-        let receipts: BTreeSet<_> = bundles.iter().map(Bundle::short_receipt).collect();
+        let receipts: BTreeSet<_> = bundles.iter().map(Bundle::receipt).collect();
         assert_eq!(receipts.len(), bundles.len());
     }
 
     #[cfg(feature = "testing")]
     #[test]
-    fn disabled_safeguard_changes_the_short_receipt() {
+    fn disabled_safeguard_changes_the_receipt() {
         let all = bundle("7.0.0", Marker::Unguarded, Protections::default());
         let fewer = bundle("7.0.0", Marker::Unguarded, Protections::without("never_shorten").unwrap());
-        assert_ne!(all.short_receipt(), fewer.short_receipt());
+        assert_ne!(all.receipt(), fewer.receipt());
     }
 }

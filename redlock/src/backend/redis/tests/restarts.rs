@@ -63,7 +63,7 @@ async fn io_threads_are_trusted_only_on_measured_versions() {
     }
 }
 
-/// Released clients set the flag on such a server, and would keep overwriting another value.
+/// The flag only records the sync settings. Clients that disagreed on it would keep overwriting it.
 #[tokio::test]
 async fn io_threads_invalidate_the_signature_but_keep_the_flag() {
     let server = FakeRedis::marked().await;
@@ -71,7 +71,7 @@ async fn io_threads_invalidate_the_signature_but_keep_the_flag() {
     let env = ManualEnv::new();
     let node = start_node(server.config().trust_aof(true), env.clone());
     node.state.connectivity.first().await.unwrap();
-    let signed_process = || server.received(keys::LEGACY_SIGNATURE).pop().unwrap().pop().unwrap();
+    let signed_process = || server.received(keys::SIGNATURE_COMPANION).pop().unwrap().pop().unwrap();
     assert_eq!(signed_process(), "a1");
 
     server.set(&[("io-threads", "2")]);
@@ -113,7 +113,7 @@ async fn only_a_durable_server_with_a_marker_is_signed() {
         server.set(&[fact]);
         connect(server.config().trust_aof(true)).await;
 
-        assert_eq!(!server.received(keys::LEGACY_SIGNATURE).is_empty(), is_signed, "{fact:?}");
+        assert_eq!(!server.received(keys::SIGNATURE_COMPANION).is_empty(), is_signed, "{fact:?}");
     }
 }
 

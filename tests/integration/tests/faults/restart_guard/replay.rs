@@ -63,7 +63,11 @@ impl Server {
     }
 }
 
-on_every_redis!(lost_lock_means_quarantine, default_user_is_predicted, both_signatures_are_replayed,);
+on_every_redis!(
+    lost_lock_means_quarantine,
+    default_user_is_predicted,
+    signature_is_replayed_with_its_companion,
+);
 
 fn warns_of_replay(locks: &Locks) -> bool {
     let report = block_on(locks.preflight());
@@ -179,8 +183,8 @@ mod repaired_log_means_quarantine {
     }
 }
 
-/// Clients up to version 0.2.0 look for the `run_id` alone.
-fn both_signatures_are_replayed(kind: RedisKind) {
+/// Only a second write makes the signature a transaction, which a replay drops with the locks.
+fn signature_is_replayed_with_its_companion(kind: RedisKind) {
     let server = Server::start(kind);
     let locks = locks_on(&server.redis, true, true);
     let process = block_on(locks.nodes()[0].clone().probe()).unwrap().instance.unwrap();

@@ -114,11 +114,11 @@ fn record_that_is_not_written_is_not_confirmed(redis: &mut Redis) {
 fn signature_stays_only_in_the_aof(redis: &mut Redis) {
     // A full server must sign too.
     redis.conditions.is_out_of_memory = true;
-    assert_eq!(redis.call("sign.lua", &["undated", "dated"], &["process"]), Reply::Nil);
+    assert_eq!(redis.call("sign.lua", &["companion", "signature"], &["process"]), Reply::Nil);
 
     let only_in_aof: Vec<_> =
         redis.commands.iter().filter_map(|command| command.strip_prefix("aof: ")).collect();
-    assert_eq!(only_in_aof, ["SET undated process", &format!("SET dated process {NOW}")]);
+    assert_eq!(only_in_aof, ["SET companion process", &format!("SET signature process {NOW}")]);
     assert_eq!(redis.count("memory: DEL"), 1);
-    assert_eq!([redis.get("undated"), redis.get("dated")], [None, None]);
+    assert_eq!([redis.get("companion"), redis.get("signature")], [None, None]);
 }

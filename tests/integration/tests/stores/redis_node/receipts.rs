@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 
 use redlock_testkit::hostile::{HostileServer, is};
-use redlock_testkit::support::{LIMIT, eventually, patient};
+use redlock_testkit::support::{eventually, patient};
 
 use super::*;
 
@@ -21,16 +21,12 @@ struct SetUp {
 
 impl Recorded {
     fn start(server: &RedisServer) -> Self {
-        Self::with_guard(server, false)
-    }
-
-    fn with_guard(server: &RedisServer, has_guard: bool) -> Self {
         let (sender, requests) = mpsc::channel();
         let proxy = HostileServer::before(server);
         proxy.proxy().spy(move |request| {
             sender.send(request.to_vec()).ok();
         });
-        Self { node: start(redis_config(&proxy.url()).restart_guard(has_guard)), requests, _proxy: proxy }
+        Self { node: start(redis_config(&proxy.url()).restart_guard(false)), requests, _proxy: proxy }
     }
 
     /// Waits until the node works, and describes the set-up that it needed.
@@ -50,24 +46,6 @@ impl Recorded {
     }
 }
 
-/// Leaves the server as version 0.2.7 would: with these scripts, and a receipt that lists their
-/// hashes.
-fn load_like_an_older_client(server: &RedisServer, loaded: &[String]) {
-    let is_receipt = |text: &&String| text.lines().count() == 1;
-    let mut scripts: Vec<_> = loaded.iter().filter(|text| !is_receipt(text)).collect();
-
-    // `echo.lua` is loaded first and twice, but listed last.
-    scripts.dedup();
-    scripts.rotate_left(1);
-
-    say(server, &["SCRIPT", "FLUSH"]);
-    let header = scripts[0].lines().next().unwrap();
-    let hashes: Vec<_> = scripts.iter().map(|text| say(server, &["SCRIPT", "LOAD", text])).collect();
-    let receipt = format!("{header} {}\n", hashes.join(" "));
-    assert!(loaded.contains(&receipt), "an older client would not find its receipt");
-    say(server, &["SCRIPT", "LOAD", &receipt]);
-}
-
 #[test]
 fn second_client_finds_the_scripts_loaded() {
     let server = RedisServer::start().unwrap();
@@ -79,64 +57,31 @@ fn second_client_finds_the_scripts_loaded() {
 }
 
 #[test]
-fn scripts_of_an_older_client_cost_no_round_trip_or_upload() {
+fn reconnecting_client_finds_the_scripts_loaded() {
     let server = RedisServer::start().unwrap();
     let running = Recorded::start(&server);
-    load_like_an_older_client(&server, &running.next_set_up().loaded);
+    running.next_set_up();
 
     say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
-    assert_eq!(running.next_set_up().round_trips, 2, "a client that reconnects");
-
-    // The first new client adds the short receipt and the revision, which the next one then finds.
-    for loads in [4, 2] {
-        let set_up = Recorded::start(&server).next_set_up();
-        assert_eq!((set_up.round_trips, set_up.loaded.len()), (2, loads));
-    }
+    assert_eq!(running.next_set_up().round_trips, 2);
 }
 
-/// A server on which an older client was the first to load the scripts for the current marker.
-fn server_without_the_short_receipt() -> RedisServer {
+#[test]
+fn scripts_of_another_revision_are_not_relied_on() {
     let server = RedisServer::start().unwrap();
-    let locks = block_on(patient().nodes([server.url()]).init()).unwrap();
-    block_on(locks.shutdown(LIMIT));
-    drop(locks);
-    eventually("the client has left", || say(&server, &["CLIENT", "LIST"]).lines().count() == 1);
+    let loaded = Recorded::start(&server).next_set_up().loaded;
 
+    // The words of a receipt are `--`, `redlock`, the process, the revision and the inputs.
+    let receipt = loaded.iter().find(|text| text.lines().count() == 1).unwrap();
+    let revision = receipt.split(' ').nth(3).unwrap();
     say(&server, &["SCRIPT", "FLUSH"]);
-    let loaded = Recorded::with_guard(&server, true).next_set_up().loaded;
-
-    // Only the short receipt is missing. It is the last but one of the scripts that have a single
-    // line.
-    let short_receipt = loaded.iter().filter(|text| text.lines().count() == 1).nth_back(1).unwrap();
-    say(&server, &["SCRIPT", "FLUSH"]);
-    for text in loaded.iter().filter(|&text| text != short_receipt) {
-        say(&server, &["SCRIPT", "LOAD", text]);
+    for text in &loaded {
+        say(&server, &["SCRIPT", "LOAD", &text.replace(revision, &"0".repeat(40))]);
     }
-    server
-}
 
-#[test]
-fn scripts_that_an_older_client_loaded_for_a_new_marker_are_not_uploaded() {
-    let server = server_without_the_short_receipt();
-
-    // Each round trip loads one small script, and the first client adds two receipts.
-    for expected in [(3, 5), (2, 2)] {
-        let set_up = Recorded::with_guard(&server, true).next_set_up();
-        assert_eq!((set_up.round_trips, set_up.loaded.len()), expected);
-    }
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn each_test_for_a_receipt_has_its_own_timeout() {
-    let server = server_without_the_short_receipt();
-    let distant = HostileServer::before(&server);
-    distant.proxy().delay(Some(millis(1_050)..millis(1_051)), 0);
-    say(&server, &["CONFIG", "RESETSTAT"]);
-
-    // One round trip fits into this timeout, but two do not.
-    probe(redis_config(&distant.url()).restart_guard(true).connect_timeout(millis(4_000))).unwrap();
-    assert!(say(&server, &["INFO", "errorstats"]).contains("NOSCRIPT"), "no receipt was missing");
+    let set_up = Recorded::start(&server).next_set_up();
+    assert_eq!(set_up.round_trips, 3);
+    assert!(set_up.loaded.contains(receipt));
 }
 
 #[test]
