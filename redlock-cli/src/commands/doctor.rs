@@ -189,8 +189,8 @@ impl Args {
         for finding in attempt.iter().flat_map(Attempt::findings) {
             report.add(finding);
         }
-        for Ignored { what, advice, severity } in variables::ignored() {
-            report.add(codes::finding(codes::UNUSED_SETTING, severity, None, what, Some(advice)));
+        for Ignored { what, advice } in variables::ignored() {
+            report.add(codes::finding(codes::UNUSED_SETTING, Severity::Warning, None, what, Some(advice)));
         }
         for note in notes(builder, &report) {
             report.add(note);

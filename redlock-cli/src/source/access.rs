@@ -5,7 +5,6 @@ use std::env;
 use std::ffi::OsString;
 
 use redlock::config::Reader;
-use redlock::preflight::Severity;
 use redlock::{LocksBuilder, TlsFiles};
 
 use super::Source;
@@ -138,7 +137,7 @@ fn password() -> Option<String> {
 fn ignored_if_set(name: &str, condition: &str, advice: &'static str) -> Option<Ignored> {
     non_blank_variable(name)?;
     let what = format!("{name} is set, but has no effect {condition}");
-    Some(Ignored { what, advice, severity: Severity::Warning })
+    Some(Ignored { what, advice })
 }
 
 fn non_blank_variable(name: &str) -> Option<OsString> {

@@ -1,10 +1,8 @@
-//! Finds variables that spell a setting, but are not read. Reading them would move upgraded clients
-//! to other keys.
+//! Finds variables that spell a setting, but are not read. Reading one that is set by
+//! accident could move a lock to another key.
 
 use std::env;
 use std::sync::{Once, OnceLock};
-
-use redlock::preflight::Severity;
 
 use crate::log;
 
@@ -13,32 +11,25 @@ use crate::log;
 pub(crate) struct Ignored {
     pub(crate) what: String,
     pub(crate) advice: &'static str,
-    /// The severity of its finding in `doctor`.
-    pub(crate) severity: Severity,
 }
 
-/// The keys of the configuration that have no variable, and other usual names for settings.
+/// The keys of the configuration that have no variable, and other usual names for settings, such as
+/// those of the library's methods.
 const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADDRS ALLOW_EVICTION CERT_FILE \
     CLUSTER CONNECT_TIMEOUT DB DIRECTORY DRIFT_FACTOR EXPIRATION FENCING FENCING_RETENTION HANDOFF KEY_FILE \
-    MASTER_NAME MAX_RETRIES MAX_TTL NODE_TIMEOUT PREFIX QUORUM RENEW_LIMIT RESTART_GUARD \
-    SENTINEL_PASSWORD SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM \
-    TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER WAIT_QUEUE";
-
-/// The names of the library's methods for settings that are called otherwise in a file. `doctor`
-/// only notes them, because a warning would fail scheduled checks that pass with earlier releases.
-const METHODS: [(&str, &str); 3] = [
-    ("RENEW_AT_MOST", "unset it, and put renewLimit into a configuration file (--config)"),
-    ("RETRIES", "unset it, and put acquireMaxRetries into a configuration file (--config)"),
-    (
-        "WAIT_AT_MOST",
-        "unset it, and pass -w to `run`, or put acquireTimeout into a configuration file (--config)",
-    ),
-];
+    MASTER_NAME MAX_RETRIES MAX_TTL NODE_TIMEOUT PREFIX QUORUM RENEW_AT_MOST RENEW_LIMIT RESTART_GUARD \
+    RETRIES SENTINEL_PASSWORD SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM \
+    TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER WAIT_AT_MOST WAIT_QUEUE";
 
 fn advice(setting: &str) -> &'static str {
     match setting {
         "USER" => "rename it to REDLOCK_USERNAME",
         "MAX_TTL" => "rename it to REDLOCK_MAX_EXPIRATION",
+        "RENEW_AT_MOST" => "unset it, and put renewLimit into a configuration file (--config)",
+        "RETRIES" => "unset it, and put acquireMaxRetries into a configuration file (--config)",
+        "WAIT_AT_MOST" => {
+            "unset it, and pass -w to `run`, or put acquireTimeout into a configuration file (--config)"
+        }
         _ => "unset it, and put the setting into a configuration file (--config)",
     }
 }
@@ -51,24 +42,17 @@ pub(crate) fn ignored() -> Vec<Ignored> {
         settings.push("NODE_SET");
     }
 
-    let mut ignored = Vec::new();
-    for setting in settings {
-        ignored.extend(if_set(setting, advice(setting), Severity::Warning));
-    }
-    for (method, advice) in METHODS {
-        ignored.extend(if_set(method, advice, Severity::Note));
-    }
-
+    let mut ignored: Vec<_> = settings.into_iter().filter_map(if_set).collect();
     if let Some(unused) = UNUSED.get() {
         ignored.extend_from_slice(unused);
     }
     ignored
 }
 
-fn if_set(setting: &str, advice: &'static str, severity: Severity) -> Option<Ignored> {
+fn if_set(setting: &str) -> Option<Ignored> {
     let name = format!("REDLOCK_{setting}");
     env::var_os(&name)?;
-    Some(Ignored { what: format!("{name} is set, but has no effect"), advice, severity })
+    Some(Ignored { what: format!("{name} is set, but has no effect"), advice: advice(setting) })
 }
 
 static UNUSED: OnceLock<Vec<Ignored>> = OnceLock::new();
@@ -83,7 +67,7 @@ static WARNED: Once = Once::new();
 /// Warns of them, unless they were reported already.
 pub(super) fn warn() {
     WARNED.call_once(|| {
-        ignored().iter().for_each(|Ignored { what, advice, .. }| log::warn(format_args!("{what}; {advice}")))
+        ignored().iter().for_each(|Ignored { what, advice }| log::warn(format_args!("{what}; {advice}")))
     });
 }
 

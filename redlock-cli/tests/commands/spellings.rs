@@ -361,17 +361,22 @@ fn trailing_space_is_reported_once() {
 }
 
 #[test]
-fn variable_named_after_a_method_warns_but_fails_no_check() {
+fn variable_named_after_a_method_is_a_warning() {
     let sandbox = Sandbox::new();
-    let run = |subcommand, arguments: &[&str]| {
-        finish(sandbox.redlock(subcommand, arguments).env("REDLOCK_WAIT_AT_MOST", "5s")).exits(0)
-    };
+    for (variable, key) in [
+        ("REDLOCK_RENEW_AT_MOST", "renewLimit"),
+        ("REDLOCK_RETRIES", "acquireMaxRetries"),
+        ("REDLOCK_WAIT_AT_MOST", "acquireTimeout"),
+    ] {
+        let run = |subcommand, arguments: &[&str]| {
+            finish(sandbox.redlock(subcommand, arguments).env(variable, "5"))
+        };
+        let warning = format!("{variable} is set, but has no effect");
 
-    run("run", &["a", "true"])
-        .reports("REDLOCK_WAIT_AT_MOST is set, but has no effect")
-        .reports("acquireTimeout");
-    run("run", &["--log", "text", "a", "true"]).reports("REDLOCK_WAIT_AT_MOST");
-    run("doctor", &[]).prints("REDLOCK_WAIT_AT_MOST is set, but has no effect [unused-setting]");
+        run("run", &["a", "true"]).exits(0).reports(&warning).reports(key);
+        run("run", &["--log", "text", "a", "true"]).exits(0).reports(variable);
+        run("doctor", &[]).exits(1).prints(&format!("{warning} [unused-setting]"));
+    }
 }
 
 #[test]
