@@ -18,13 +18,13 @@ const CANNOT_EXECUTE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 
 /// Called by the keeper.
+// Outside Linux, a keeper that was waiting during an upgrade starts the new program, so the name of
+// this subcommand and its arguments must stay.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     keeper: i32,
     /// Stdin is a socket. The keeper sends the real one when it has set up job control.
-    // Outside Linux, a waiting keeper of 0.2.4 starts this version after an upgrade, and uses the
-    // alias.
-    #[arg(long, alias = "on-terminal")]
+    #[arg(long)]
     await_stdin: bool,
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command_line: Vec<OsString>,
@@ -74,22 +74,4 @@ fn prepare(args: &Args) -> io::Result<()> {
     }
 
     Ok(tty::sigttou().thread_unblock()?)
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::{Args as _, FromArgMatches as _};
-
-    use super::Args;
-
-    #[test]
-    fn arguments_from_a_keeper_of_0_2_4_are_accepted() {
-        let parser = Args::augment_args(clap::Command::new("exec-command"));
-        let words = ["exec-command", "--on-terminal", "7", "--", "ls", "-l"];
-        let args = Args::from_arg_matches(&parser.try_get_matches_from(words).unwrap()).unwrap();
-
-        assert!(args.await_stdin);
-        assert_eq!(args.keeper, 7);
-        assert_eq!(args.command_line, ["ls", "-l"]);
-    }
 }

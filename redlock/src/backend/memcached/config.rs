@@ -112,13 +112,6 @@ impl MemcachedConfig {
         self
     }
 
-    /// An alias of [`login`](Self::login), which is the name that the other stores use.
-    #[deprecated = "use `login`"]
-    #[must_use]
-    pub fn credentials(self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        self.login(user, password)
-    }
-
     /// Enables TLS for every server.
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
