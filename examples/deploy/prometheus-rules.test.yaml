@@ -18,8 +18,8 @@ tests:
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="unavailable"}', values: '0x80'}
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="overloaded"}', values: '0x80'}
       - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="failed"}', values: '0x80'}
-      - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="1"}', values: '0+9x80'}
-      - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="a", instance="1", le="1"}', values: '0+9x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
       - {series: 'redlock_unsettled_releases{job="a", instance="1"}', values: '0x20 3x20 1x40'}
       - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0x20 500x60'}
       - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '2x80'}
@@ -55,9 +55,9 @@ tests:
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="unavailable"}', values: '0x60 0+1x20'}
       - {series: 'redlock_acquire_seconds_count{job="a", instance="1", outcome="overloaded"}', values: '0x60 0+1x20'}
       - {series: 'redlock_renewal_seconds_count{job="a", instance="1", outcome="failed"}', values: '0x60 0+1x20'}
-      - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="5"}', values: '0+1x80'}
-      - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="30"}', values: '0+9x80'}
-      - {series: 'redlock_acquire_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="a", instance="1", le="5"}', values: '0+1x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="a", instance="1", le="30"}', values: '0+9x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="a", instance="1", le="+Inf"}', values: '0+9x80'}
       - {series: 'redlock_unsettled_releases{job="a", instance="1"}', values: '200+10x80'}
       - {series: 'redlock_skipped_requests_total{job="a", instance="1", node="n1"}', values: '0+9x80'}
       - {series: 'redlock_quarantines_total{job="a", instance="1", node="n1"}', values: '0x40 1x20 2x20'}
@@ -317,9 +317,6 @@ tests:
       - {series: 'redlock_acquire_wait_seconds_bucket{job="standby", instance="1", le="5"}', values: '0+1x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="standby", instance="1", le="30"}', values: '0+9x80'}
       - {series: 'redlock_acquire_wait_seconds_bucket{job="standby", instance="1", le="+Inf"}', values: '0+9x80'}
-      - {series: 'redlock_lock_wait_seconds_bucket{job="standby", instance="1", le="5"}', values: '0+1x80'}
-      - {series: 'redlock_lock_wait_seconds_bucket{job="standby", instance="1", le="30"}', values: '0+1x80'}
-      - {series: 'redlock_lock_wait_seconds_bucket{job="standby", instance="1", le="+Inf"}', values: '0+1x80'}
       - {series: 'redlock_lock_wait_seconds_bucket{job="slow", instance="1", le="5"}', values: '0+1x80'}
       - {series: 'redlock_lock_wait_seconds_bucket{job="slow", instance="1", le="30"}', values: '0+9x80'}
       - {series: 'redlock_lock_wait_seconds_bucket{job="slow", instance="1", le="+Inf"}', values: '0+9x80'}

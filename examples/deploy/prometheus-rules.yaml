@@ -71,12 +71,8 @@ groups:
           summary: "{{ $labels.instance }} has renewals that reach no quorum"
           description: "A lock is lost unless one of them gets through before its validity ends."
       - alert: RedlockWaitsLong
-        # Adapt the limit to your service. Older clients have only the second metric, which includes
-        # campaigns.
-        expr: |
-          histogram_quantile(0.99, sum by (job, le) (
-            rate(redlock_lock_wait_seconds_bucket[5m]) or rate(redlock_acquire_wait_seconds_bucket[5m])
-          )) > 5
+        # Adapt the limit to your service.
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(redlock_lock_wait_seconds_bucket[5m]))) > 5
         for: 10m
         labels: {severity: ticket}
         annotations:
