@@ -59,12 +59,13 @@ pub(crate) struct Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.until.as_nanos())?;
+
+        // These words must stay, because the probe may be another build than the candidate, and
+        // rejects a state that it does not know.
         let text = match &self.state {
             State::Standby => "standby",
-            // Probes of earlier versions read only the first word.
             State::Starting => "leading starting",
             State::Leading => "leading",
-            // The only other word that probes of earlier versions accept as healthy.
             State::Stopping => "well",
             State::Stalled(why) => {
                 f.write_str("stalled ")?;

@@ -25,8 +25,7 @@ use crate::{names, output, permits};
 ///
 /// On a shared lock, all current readers are revoked. New readers can still join.
 ///
-/// A dead holder's lock expires by itself, and revoking does not speed that up. A holder running
-/// redlock 0.1 can no longer renew the lock, and stops when it expires.
+/// A dead holder's lock expires by itself, and revoking does not speed that up.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.

@@ -159,7 +159,7 @@ impl Families {
             }
 
             let family = self.0.entry(name.clone()).or_default();
-            // Clients up to 0.2.2 have added up the quantiles of a summary.
+            // A stored file may have this metric as a summary, whose samples cannot be added up.
             if family.kind != counted.kind {
                 family.samples.clear();
             }

@@ -95,7 +95,7 @@ fn links_of_a_user_are_not_followed_as_root() {
 fn doctor_names_files_that_were_left_as_root() {
     let machine = Machine::new();
     machine.user(JOBS).exits(0);
-    // Clients up to 0.2.2 have left such files.
+    // A restore from a backup can leave such files.
     machine.root("chown 0:0 home/state/locks/clock-*/locks/*a home/state/locks/periods").exits(0);
     machine.user("./redlock run a true").exits(78).reports("`redlock doctor` names");
     machine.root("./redlock doctor").exits(1).prints("user 65534 cannot use").prints(" ACL");

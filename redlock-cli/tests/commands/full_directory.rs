@@ -41,7 +41,7 @@ fn small_directory_serves_more_names_than_it_holds() {
     }
 }
 
-/// Without `floor.lock`, the directory is as a client up to 0.2.3 leaves it.
+/// A stored directory may lack `floor.lock`, which a full file system then cannot create.
 #[test]
 fn full_directory_recovers_and_keeps_locks_periods_and_tokens() {
     let script = r#"

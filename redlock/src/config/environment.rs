@@ -69,8 +69,8 @@ fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
     config.with_max_ttl(max).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
 }
 
-/// Warns of variables that spell a setting, but are not read. Reading them would move upgraded
-/// clients to other keys.
+/// Warns of variables that spell a setting, but are not read. Reading one that is set by accident
+/// could move a lock to another key.
 pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
     let keys = Backend::ALL.into_iter().flat_map(Backend::own_keys).chain(timing::KEYS);
     let methods = unknown::METHODS.map(|(method, _)| method);

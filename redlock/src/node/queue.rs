@@ -32,8 +32,7 @@ impl Ticket {
     ///
     /// The text is `0` and 22 digits of base 64: the inverted priority (64 bits), the time (52
     /// bits, enough until the year 2112) and 12 random bits. The first of these digits has two
-    /// bits, so it sorts before a decimal digit. Released clients compare in the server's locale,
-    /// where the leading `0` decides against their own tickets.
+    /// bits, so it sorts before a decimal digit.
     pub(crate) fn with_priority(priority: u64, micros: u64, random: u64) -> Self {
         const DIGITS: &[u8; 64] = b"+,-.0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx";
         const RANDOM_BITS: u32 = 12;

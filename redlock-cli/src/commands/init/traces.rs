@@ -1,4 +1,4 @@
-//! Finds what earlier clients have left on the nodes, and says what `init` puts at risk.
+//! Finds what other clients have left on the nodes, and says what `init` puts at risk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

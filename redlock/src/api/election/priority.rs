@@ -7,7 +7,7 @@ use crate::telemetry::events;
 impl Election {
     /// Gives this candidate precedence over all waiting candidates with a lower priority. Ties are
     /// served in order of arrival. Every `u64` is valid, so a build number or a timestamp works.
-    /// The default is 0, which is also the priority of earlier versions of this library.
+    /// The default is 0.
     ///
     /// With the program's version as the priority, a rollout changes the leader once, provided that
     /// the first new replica campaigns before the leader stops:

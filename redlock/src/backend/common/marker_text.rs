@@ -15,8 +15,8 @@
 //! Markers are changed by compare-and-set on the whole text, so only one of two concurrent clients
 //! succeeds.
 //!
-//! A quarantine end of 0 marks the floor as provisional. Older clients that do not know this
-//! convention treat the node as admitted, and preserve both times when they change another field.
+//! A quarantine end of 0 marks the floor as provisional. It has no field of its own, because every
+//! client of a fleet reads and rewrites exactly these 13 fields.
 
 use std::time::Duration;
 

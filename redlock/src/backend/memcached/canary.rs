@@ -8,8 +8,8 @@
 //!
 //! The canary is stored before its marker, under a key that is unique to the incarnation, so a
 //! flush between the two writes is noticed. A canary can also be missing because it was evicted, or
-//! because the marker was written by an older client that does not use canaries. To tell these
-//! cases from a flush, we compare the server's flush count with the one in the marker's last field.
+//! because the marker was stored without one. To tell these cases from a flush, we compare the
+//! server's flush count with the one in the marker's last field.
 
 use std::sync::Arc;
 
@@ -51,8 +51,7 @@ pub(super) async fn is_unflushed(
         return Ok(true);
     }
 
-    // The canary may have been evicted, or an older client may never have written it. Check the
-    // flush count instead.
+    // The canary may have been evicted, or never stored. Check the flush count instead.
     let known = text.history.parse().unwrap_or(0);
     if flushes(stats) != Some(known) {
         return Ok(false);

@@ -33,9 +33,8 @@ impl RedisNode {
 
     /// Watches for [`Blocker::FullQueue`].
     ///
-    /// Version 0.2.0 clients treat a queue of more than 64 entries as empty, so additional tickets
-    /// go into a separate overflow list. That list is only used to tell each waiter which ticket to
-    /// watch.
+    /// The scripts treat a queue of more than 64 entries as empty, so additional tickets go into a
+    /// separate overflow list. That list is only used to tell each waiter which ticket to watch.
     pub(crate) async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
         let session = self.session()?;
         let main = self.key(&place.queue);

@@ -1,4 +1,4 @@
-//! Older clients beside a node that was admitted while others were down.
+//! The stored marker of a node that was admitted while others were down.
 
 use futures::executor::block_on;
 use redlock::Locks;
@@ -20,10 +20,9 @@ fn write(server: &RedisServer, fields: &[String]) {
     server.command(&["SET", MARKER, &fields.join(" ")]).unwrap();
 }
 
-/// An earlier version reads thirteen fields, and writes the times back as it has read them when it
-/// raises a floor.
+/// Another client raises the floor, and writes the other twelve fields back as it has read them.
 #[test]
-fn older_client_leaves_a_floor_provisional() {
+fn raised_floor_stays_provisional() {
     let fleet = start(3);
     let locks = connect(&fleet);
     fleet.server(0).kill();
@@ -43,9 +42,9 @@ fn older_client_leaves_a_floor_provisional() {
     assert_eq!(fields(fleet.server(1)).len(), 13);
 }
 
-/// An earlier version has put the node in quarantine, and waits for a node that is dead.
+/// The stored quarantine is over, but the marker has no floor, and another node is dead.
 #[test]
-fn node_quarantined_by_an_older_client_is_admitted() {
+fn node_left_in_quarantine_is_admitted_despite_a_dead_one() {
     let fleet = start(3);
     drop(connect(&fleet));
     fleet.server(0).kill();

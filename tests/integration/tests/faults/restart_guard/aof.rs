@@ -165,7 +165,7 @@ fn redis_6_0_is_not_trusted() {
     let found = findings(proxy.url());
     assert!(found.contains("Redis 6.0 confirms a write even if its fsync has failed"), "{found}");
     assert!(!survives_restart(&|| ()));
-    assert!(is_noted(&server), "earlier clients would keep overwriting another flag");
+    assert!(is_noted(&server), "the flag only records the sync settings");
     assert!(!survives_restart(&|| proxy.be_honest()), "the upgrade reads the log of 6.0");
     assert!(survives_restart(&|| ()));
 }

@@ -82,7 +82,7 @@ fn wrong_node_is_no_finished_change() {
     assert_eq!(progress(remove(&fleet, 2)).unwrap(), Progress::Done);
     assert!(matches!(progress(remove(&fleet, 4)), Err(NodeSetError::NotIn { .. })));
     assert!(matches!(progress(add(&fleet, 1)), Err(NodeSetError::AlreadyIn { .. })));
-    // A fleet of version 0.2.0 has no roster.
+    // A stored fleet may have no roster.
     fleet.iter().for_each(|server| drop(server.command(&["DEL", ROSTER]).unwrap()));
     assert!(matches!(progress(remove(&fleet, 4)), Err(NodeSetError::NotIn { .. })));
 }

@@ -52,7 +52,7 @@ fn backup_and_temporary_replica_are_no_data_loss(redis: RedisKind) {
         assert!(block_on(new.lock("new").try_acquire()).unwrap().is_some(), "at once");
         assert!(block_on(new.lock("held").try_acquire()).unwrap().is_none());
         assert_eq!(incarnation(&new), earlier);
-        // Earlier versions of the library identify the server's data by its replication id.
+        // The marker follows the replication id, by which clients identify the server's data.
         let marker = server.command(&["GET", MARKER]).unwrap();
         assert!(marker.text().unwrap().ends_with(&replication(&server, "master_replid")), "{marker:?}");
 

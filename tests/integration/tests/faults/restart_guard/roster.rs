@@ -76,7 +76,7 @@ fn missing_or_damaged_roster_is_rewritten() {
     let fleet = start(3);
     drop(connect(&fleet));
     let whole = roster(fleet.server(0));
-    // A fleet of version 0.2.0 has none.
+    // A stored fleet may have none.
     fleet.iter().for_each(|server| drop(server.command(&["DEL", ROSTER]).unwrap()));
     fleet.server(1).command(&["SET", ROSTER, "1 \u{1b}[2J"]).unwrap();
     fleet.server(2).command(&["RPUSH", ROSTER, "x"]).unwrap();

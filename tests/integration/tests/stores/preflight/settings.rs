@@ -155,7 +155,7 @@ fn server_that_is_no_independent_master_is_reported() {
     assert!(text.contains("cluster-enabled no"), "{text}");
 }
 
-/// The handshake reads the settings only if an earlier client has loaded the scripts.
+/// The handshake reads the settings only if another client has loaded the scripts.
 #[test]
 fn later_clients_find_a_changed_setting() {
     let server = RedisServer::start().unwrap();

@@ -44,7 +44,7 @@ fn description_does_not_affect_the_counter() {
     let (server, node) = server();
     let stored = || say(&server, &["GET", COUNTER]);
     let store = |text: &str| drop(server.command(&["SET", COUNTER, text]).unwrap());
-    // A counter in the format of an earlier version, and ahead of every hint.
+    // A stored counter that is ahead of every hint, with or without a description.
     let ahead = acquire(&node, 9, u64::MAX, None) + 3_600_000_000;
     release(&node, "a", 9).unwrap();
 

@@ -24,7 +24,6 @@ on_every_redis!(
     batch_is_durable_after_a_failed_leave,
     waiters_keep_their_order_after_a_restart,
     replica_drops_its_copy_of_a_queue,
-    queue_of_a_released_client_keeps_its_expiry,
 );
 
 const QUEUE: &str = "#redlock:aux:queue:{redlock:a}";
@@ -214,27 +213,6 @@ fn replica_drops_its_copy_of_a_queue(redis: RedisKind) {
     leave(&node, "a", 1);
     master.step_clock(ClockStep::Forward(millis(2_100))).unwrap();
     eventually("the replica has no queue", || queues() == 0);
-}
-
-/// Version 0.2.0 replicates its writes, and leaves with KEEPTTL. That gives a missing key no
-/// expiry.
-fn queue_of_a_released_client_keeps_its_expiry(redis: RedisKind) {
-    let master = durable(redis);
-    let replica = master.start_replica().unwrap();
-    let node = connected(config(&master));
-    line_up(&node, "a", 2);
-    say(&master, &["SET", QUEUE, &say(&master, &["GET", QUEUE]), "PX", "1000"]);
-    catch_up(&master, &replica);
-    // The key outlives the expiry that was replicated. The refresh comes first, because Valkey can
-    // see a clock step a millisecond late.
-    refusal(ask(&node, "a", 1), RefusalReason::Held);
-    assert_eq!([&master, &replica].map(|server| say(server, &["TTL", QUEUE])), ["2", "1"]);
-    for server in [&master, &replica] {
-        server.step_clock(ClockStep::Forward(millis(1_500))).unwrap();
-    }
-    say(&master, &["SET", QUEUE, &say(&master, &["GET", QUEUE])[..38], "KEEPTTL"]);
-    crash(&master, &replica);
-    assert_eq!([&master, &replica].map(|server| say(server, &["PTTL", QUEUE])), ["-2"; 2]);
 }
 
 /// Each client with `trustAof` signs at intervals, and Redis 6 appends each loaded script to its

@@ -86,7 +86,7 @@ fn tie_during_a_failover_goes_to_the_new_master() {
     informed.command(&["PUBLISH", "__sentinel__:hello", &hello]).unwrap();
     assert_master(&group, new);
 
-    // The permissions of earlier versions hide the epoch.
+    // A user without this permission cannot see the epoch.
     informed.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
     assert_master(&group, new);
     informed.command(&["ACL", "SETUSER", "default", "+sentinel|master"]).unwrap();

@@ -103,7 +103,7 @@ fn free_name_goes_to_its_earlier_waiter() {
     assert!(world.within(SECOND, call).unwrap().unwrap()[2].fencing_token() > first);
 }
 
-/// Clients up to 0.2.3 acquire one name after the other.
+/// A program may also acquire the names itself, one after the other in the same order.
 #[test]
 fn overlapping_calls_never_deadlock_beside_sequential_ones() {
     let world = World::new(3);
