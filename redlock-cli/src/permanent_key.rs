@@ -36,7 +36,7 @@ pub(crate) async fn report(locks: &Locks, name: &LockName, is_waiting: impl Fn()
 
 async fn is_blocked(locks: &Locks, name: &LockName) -> bool {
     // On ZooKeeper, the one store that cannot revoke, a lock without a TTL ends with its session.
-    if !locks.nodes().iter().all(|node| node.can_revoke()) {
+    if !locks.nodes().iter().all(|node| node.abilities().can_revoke) {
         return false;
     }
 

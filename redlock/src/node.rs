@@ -58,7 +58,7 @@ pub use finding::{Finding, Severity};
 pub(crate) use forecast::{Expiring, Forecast, Hazard, Level};
 pub(crate) use notice::ReplyNotice;
 pub use page::NamePage;
-pub use period::{PeriodRequest, PeriodWrite};
+pub use period::{PeriodRequest, PeriodScope, PeriodWrite};
 pub use queue::{Blocker, QueuePlace, Ticket};
 pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
 pub(crate) use request::ShutdownHold;
@@ -129,7 +129,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     fn address(&self) -> &str;
 
     /// The abilities of this kind of node. They never change, and are the same for all clients of a
-    /// store. The default promises little.
+    /// store. The default promises little. Declare only those whose methods you implement.
     fn abilities(&self) -> Abilities {
         Abilities::default()
     }
@@ -205,18 +205,10 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         Some(request)
     }
 
-    /// Whether [`revoke`](Node::revoke) works. Implement both, or neither.
-    ///
-    /// This is not one of the [`Abilities`], because a wrapper may pass those on without passing on
-    /// `revoke`.
-    fn can_revoke(&self) -> bool {
-        false
-    }
-
     /// Puts the [tombstone](crate::OwnerToken::tombstone) of an owner in the owner's place, or
     /// where nobody has the name. The tombstone stays for `ttl`, and no shorter than the owner
-    /// would have had the name. Refused if another owner has it. Optional: by default it is
-    /// unsupported.
+    /// would have had the name. Refused if another owner has it. Optional: see
+    /// [`Abilities::can_revoke`].
     ///
     /// The owner's later extensions are refused as held by the tombstone.
     ///
@@ -225,17 +217,11 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node cannot revoke locks")
     }
 
-    /// Returns every name that somebody holds, and possibly free ones. Optional: by default it is
-    /// unsupported. Read-only.
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+    /// Returns every name that somebody holds, and possibly free ones. A store that needs many
+    /// requests for this returns several pages, each of which has its own timeout. Optional: by
+    /// default it is unsupported. Read-only.
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         unsupported(self.address(), "this kind of node cannot list its locks")
-    }
-
-    /// As [`list`](Node::list), for a store that needs many requests for it. Each page has its own
-    /// timeout. Optional: by default the whole list is one page.
-    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        let names = self.list();
-        Box::pin(async move { Ok(NamePage::new(names.await?, None)) })
     }
 
     /// Returns who holds the name, and for how long. Read-only.
@@ -266,18 +252,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this node sends no release notifications")
     }
 
-    /// Whether the node keeps wait queues. Optional. A quorum uses them if all of its nodes do.
-    ///
-    /// Such a node implements [`leave_queue`](Node::leave_queue) and
-    /// [`watch_blocker`](Node::watch_blocker). It refuses an acquire with a
-    /// [`place`](AcquireRequest::place) while an earlier ticket has a live entry, and names the
-    /// nearest one ([`Refusal::behind`]). That refusal, and one for a holder, stores an entry for
-    /// [`QueuePlace::lifetime`]. Writers without a place ignore the queue.
-    fn has_queue(&self) -> bool {
-        false
-    }
-
-    /// Removes an entry from a wait queue, and notifies the waiter behind it.
+    /// Removes an entry from a wait queue, and notifies the waiter behind it. Optional: see
+    /// [`Abilities::has_queue`].
     ///
     /// Idempotent.
     fn leave_queue(self: Arc<Self>, _place: QueuePlace) -> NodeFuture<()> {
@@ -290,62 +266,27 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node has no wait queue")
     }
 
-    /// Whether the node accepts requests with [`LockMode::Shared`]. Optional. Other nodes never get
-    /// one.
-    ///
-    /// Such a node also [has a queue](Node::has_queue). It keeps one entry for each reader, with
-    /// its own expiry. The operations treat that entry as they treat the name for a writer, and use
-    /// the name's fencing counter.
-    ///
-    /// * While an entry lasts, writers find the name held by [`OwnerId::SHARED`].
-    /// * No request adds an entry while a writer has the name, or alongside the reader's own
-    ///   tombstone.
-    /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any
-    ///   writer. It is also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a
-    ///   restore.
-    /// * The tombstone of a reader bars that reader and all writers, but no other reader.
-    /// * A reader's [watch](Node::watch_blocker) of a writer also completes if other readers have
-    ///   followed that writer.
-    fn can_share(&self) -> bool {
-        false
-    }
-
-    /// Whether the node keeps the records of [`Lock::once_per`](crate::Lock::once_per). Optional.
-    /// Such a node implements [`period`](Node::period), and has
-    /// [fencing counters](Abilities::fencing).
-    fn has_periods(&self) -> bool {
-        false
-    }
-
     /// Returns the period record of a name. A write first stores its record, atomically, if it
-    /// [replaces](PeriodWrite::replaces) the stored one.
+    /// [replaces](PeriodWrite::replaces) the stored one. Optional: see [`Abilities::has_periods`].
+    ///
+    /// `scope` says whether the node adds its key prefix to the name.
     ///
     /// The record is separate from the lock, and outlives the client. A quarantine does not affect
     /// it.
     ///
     /// Idempotent, and harmless however late it arrives.
-    fn period(self: Arc<Self>, _request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        _scope: PeriodScope,
+        _request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         unsupported(self.address(), "this kind of node keeps no period records")
     }
 
-    /// Returns the names that have a period record. Optional. Read-only.
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+    /// Returns the names in `scope` that have a period record. [`period`](Node::period) must find
+    /// each record under the listed name, in the same scope. Optional. Read-only.
+    fn list_periods(self: Arc<Self>, _scope: PeriodScope) -> NodeFuture<NamePage> {
         unsupported(self.address(), "this kind of node cannot list its period records")
-    }
-
-    /// As [`list_periods`](Node::list_periods), for all prefixes that share the store. Each name
-    /// includes its prefix, as `prefix:name`. A change of the node set copies these records.
-    ///
-    /// The default suits a store without prefixes. Implement both this and
-    /// [`period_by_key`](Node::period_by_key), or neither.
-    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
-        self.list_periods()
-    }
-
-    /// As [`period`](Node::period), for a name from [`list_period_keys`](Node::list_period_keys).
-    /// The node does not add a prefix.
-    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        self.period(request)
     }
 
     /// Reads the configuration of the store for [`preflight`](crate::preflight), without modifying

@@ -473,7 +473,7 @@ pub enum AcquireError {
     /// [`Lock::shared`](crate::Lock::shared).
     #[error("only an exclusive holder can start or reset a period; remove shared()")]
     PeriodNotExclusive,
-    /// A node lacks [period records](crate::node::Node::has_periods) or fencing counters.
+    /// A node lacks [period records](crate::node::Abilities::has_periods) or fencing counters.
     #[error(
         "{node} cannot store period records; use Redis, Valkey, memcached, etcd, ZooKeeper, a directory or \
          memory"

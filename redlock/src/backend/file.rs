@@ -94,7 +94,7 @@ use crate::node::Watch;
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
-    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 use crate::protections::Protections;
 use carry::carried;
@@ -403,6 +403,8 @@ impl Node for FileNode {
             steps: 1,
             settable_clock: false,
             descriptions: true,
+            can_revoke: true,
+            has_periods: true,
             ..Abilities::default()
         }
     }
@@ -471,10 +473,6 @@ impl Node for FileNode {
         })
     }
 
-    fn can_revoke(&self) -> bool {
-        true
-    }
-
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             let key = self.key(&request.name);
@@ -482,29 +480,30 @@ impl Node for FileNode {
         })
     }
 
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         Box::pin(async move {
             let failed = |failure: Failure| failure.to_error(&self.address);
             if self.opening.is_unused().await.map_err(failed)? {
-                return Ok(Vec::new());
+                return Ok(NamePage::new(Vec::new(), None));
             }
             let directory = self.opening.directory().await.map_err(failed)?;
             let texts = directory.key_texts().map_err(failed)?;
-            Ok(texts.iter().filter_map(|text| name::name_of(&self.prefix, text)).collect())
+            let names = texts.iter().filter_map(|text| name::name_of(&self.prefix, text)).collect();
+            Ok(NamePage::new(names, None))
         })
     }
 
-    fn has_periods(&self) -> bool {
-        true
-    }
-
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        _scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         Box::pin(async move {
             self.apply_period(request).await.map_err(|failure| failure.to_error(&self.address))
         })
     }
 
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+    fn list_periods(self: Arc<Self>, _scope: PeriodScope) -> NodeFuture<NamePage> {
         Box::pin(async move { self.period_names().map_err(|failure| failure.to_error(&self.address)) })
     }
 

@@ -44,8 +44,8 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    NodeRequest, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
-    RevokeRequest,
+    NodeRequest, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply,
+    ReplyTo, RevokeRequest,
 };
 use crate::protections::Protections;
 
@@ -190,17 +190,6 @@ impl MemcachedNode {
         self.shards.get(keys::server_of(main, self.shards.len())).cloned()
     }
 
-    /// Reads or writes the period record that belongs to this main key.
-    fn period_of(self: Arc<Self>, main: Vec<u8>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move {
-            let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
-            // Wait for the first connection attempt. A process that has just started can get its
-            // lock from a quorum before this node is connected.
-            shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
-            self.dispatch.run(Some(request.name.clone()), self.deadline(), shard.period(main, request)).await
-        })
-    }
-
     /// Runs a request on the server that stores the lock, after all earlier requests for the same
     /// lock.
     fn run<T, F>(
@@ -287,6 +276,8 @@ impl Node for MemcachedNode {
             steps: 3,
             settable_clock: false,
             descriptions: true,
+            can_revoke: true,
+            has_periods: true,
             counts_from_coarse_clock: !self.config.is_guarded(),
             ..Abilities::default()
         }
@@ -345,25 +336,23 @@ impl Node for MemcachedNode {
         None
     }
 
-    fn can_revoke(&self) -> bool {
-        true
-    }
-
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         self.run(request.name.clone(), |shard| shard.revoke(request))
     }
 
-    fn has_periods(&self) -> bool {
-        true
-    }
-
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        let main = keys::main(&self.config.prefix, &request.name);
-        self.period_of(main, request)
-    }
-
-    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        self.period_of(keys::main("", &request.name), request)
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
+        let main = keys::main(scope.prefix(&self.config.prefix), &request.name);
+        Box::pin(async move {
+            let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
+            // Wait for the first connection attempt. A process that has just started can get its
+            // lock from a quorum before this node is connected.
+            shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+            self.dispatch.run(Some(request.name.clone()), self.deadline(), shard.period(main, request)).await
+        })
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

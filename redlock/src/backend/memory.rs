@@ -22,8 +22,8 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Code, Durability, Examination, ExtendRequest, Identity,
     Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind,
-    NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, RefusalReason, ReleaseRequest,
-    Released, Reply, RevokeRequest, Watch,
+    NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, QueuePlace, RaiseRequest, RefusalReason,
+    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -361,6 +361,10 @@ impl Node for MemoryNode {
             notification: true,
             durability: Durability::None,
             descriptions: true,
+            can_revoke: true,
+            has_queue: true,
+            can_share: true,
+            has_periods: true,
             ..Abilities::default()
         }
     }
@@ -398,32 +402,28 @@ impl Node for MemoryNode {
         Box::pin(async move { Ok(self.release_now(&request)) })
     }
 
-    fn can_revoke(&self) -> bool {
-        true
-    }
-
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(async move { Ok(self.revoke_now(&request)) })
     }
 
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         Box::pin(async move {
             let table = lock(&self.table);
             let now = self.node_time(&table);
             let held = table.records.iter().filter(|(_, record)| record.holder(now).is_some());
-            Ok(held.map(|(name, _)| name.clone()).collect())
+            Ok(NamePage::new(held.map(|(name, _)| name.clone()).collect(), None))
         })
     }
 
-    fn has_periods(&self) -> bool {
-        true
-    }
-
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        _scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         Box::pin(async move { Ok(lock(&self.table).periods.apply(request, &self.protections)) })
     }
 
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+    fn list_periods(self: Arc<Self>, _scope: PeriodScope) -> NodeFuture<NamePage> {
         Box::pin(async move { Ok(lock(&self.table).periods.names()) })
     }
 
@@ -433,14 +433,6 @@ impl Node for MemoryNode {
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         self.watch_for(name, LockMode::Exclusive)
-    }
-
-    fn can_share(&self) -> bool {
-        true
-    }
-
-    fn has_queue(&self) -> bool {
-        true
     }
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {

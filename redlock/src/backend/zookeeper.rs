@@ -51,7 +51,7 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, EnsembleNode, Examination, ExtendRequest, Identity,
     Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
-    PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
+    PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -265,6 +265,7 @@ impl Node for ZooKeeperNode {
             settable_clock: false,
             descriptions: true,
             outlives_holder: false,
+            has_periods: true,
             watch_joins_queue: true,
             ..Abilities::default()
         }
@@ -312,7 +313,7 @@ impl Node for ZooKeeperNode {
     }
 
     /// The list also includes names that are not locked but still have a counter.
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         self.run(None, None, |shared| async move {
             let session = shared.session().await?;
             let listed = session.client.list_children(shared.tree.shown_root()).await;
@@ -321,19 +322,20 @@ impl Node for ZooKeeperNode {
                 Err(zookeeper_client::Error::NoNode) => Vec::new(),
                 listed => listed.map_err(|error| shared.failed(error))?,
             };
-            Ok(parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect())
+            let names = parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect();
+            Ok(NamePage::new(names, None))
         })
     }
 
-    fn has_periods(&self) -> bool {
-        true
-    }
-
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        _scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         self.run(None, None, |shared| shared.period(request))
     }
 
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+    fn list_periods(self: Arc<Self>, _scope: PeriodScope) -> NodeFuture<NamePage> {
         self.run(None, None, ZooKeeperState::list_periods)
     }
 

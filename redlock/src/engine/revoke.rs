@@ -48,8 +48,8 @@ pub(crate) enum Failure {
 pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
     let driver = &client.driver;
     let env = &*driver.env;
-    if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
-        return Err(Failure::Unsupported(node.address().into()));
+    if let Some(node) = driver.node_without(|abilities| abilities.can_revoke) {
+        return Err(Failure::Unsupported(node));
     }
 
     let timeout = client.settings.node_timeout(client.settings.ttl);

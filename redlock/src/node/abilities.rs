@@ -34,9 +34,39 @@ pub struct Abilities {
     /// Whether a lock stays for its TTL if its holder's process ends.
     /// [`Lock::hold_at_least`](crate::Lock::hold_at_least) needs it.
     pub outlives_holder: bool,
-    /// Has no effect.
-    #[deprecated = "it has no effect"]
-    pub wakes_when_answered: bool,
+    /// Whether [`Node::revoke`](super::Node::revoke) works.
+    pub can_revoke: bool,
+    /// Whether the node keeps wait queues. A quorum uses them if all of its nodes do.
+    ///
+    /// Such a node implements [`leave_queue`](super::Node::leave_queue) and
+    /// [`watch_blocker`](super::Node::watch_blocker). It refuses an acquire with a
+    /// [`place`](super::AcquireRequest::place) while an earlier ticket has a live entry, and names
+    /// the nearest one ([`Refusal::behind`](super::Refusal::behind)). That refusal, and one for a
+    /// holder, stores an entry for [`QueuePlace::lifetime`](super::QueuePlace::lifetime). Writers
+    /// without a place ignore the queue.
+    pub has_queue: bool,
+    /// Whether the node accepts requests with [`LockMode::Shared`](super::LockMode::Shared). Other
+    /// nodes never get one.
+    ///
+    /// Such a node also [has a queue](Self::has_queue). It keeps one entry for each reader, with
+    /// its own expiry. The operations treat that entry as they treat the name for a writer, and use
+    /// the name's fencing counter.
+    ///
+    /// * While an entry lasts, writers find the name held by
+    ///   [`OwnerId::SHARED`](super::OwnerId::SHARED).
+    /// * No request adds an entry while a writer has the name, or alongside the reader's own
+    ///   tombstone.
+    /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any
+    ///   writer. It is also refused at
+    ///   [`ReaderEntry::MAX_PER_NAME`](super::ReaderEntry::MAX_PER_NAME) entries. Neither applies
+    ///   to a restore.
+    /// * The tombstone of a reader bars that reader and all writers, but no other reader.
+    /// * A reader's [watch](super::Node::watch_blocker) of a writer also completes if other readers
+    ///   have followed that writer.
+    pub can_share: bool,
+    /// Whether the node keeps the records of [`Lock::once_per`](crate::Lock::once_per). Such a node
+    /// implements [`Node::period`](super::Node::period), and has [fencing counters](Self::fencing).
+    pub has_periods: bool,
     /// Whether an extension waits for replicas after the server's reply, and so uses its
     /// `ReplyNotice`.
     pub(crate) awaits_replicas: bool,
@@ -74,8 +104,7 @@ pub enum LateRequests {
 
 impl Default for Abilities {
     /// The abilities of a node that declares none: fencing counters, exact TTLs of any length, a
-    /// clock that can be set, and neither notifications nor descriptions.
-    #[expect(deprecated, reason = "callers may still set it")]
+    /// clock that can be set, and none of the optional features.
     fn default() -> Self {
         Self {
             fencing: true,
@@ -88,7 +117,10 @@ impl Default for Abilities {
             settable_clock: true,
             descriptions: false,
             outlives_holder: true,
-            wakes_when_answered: false,
+            can_revoke: false,
+            has_queue: false,
+            can_share: false,
+            has_periods: false,
             awaits_replicas: false,
             counts_from_coarse_clock: false,
             watch_joins_queue: false,

@@ -5,7 +5,7 @@ use std::fmt;
 use super::{NodeError, NodeFuture};
 use crate::id::LockName;
 
-/// A part of a node's names: see [`Node::list_pages`](super::Node::list_pages).
+/// A part of a node's names: see [`Node::list`](super::Node::list).
 #[non_exhaustive]
 pub struct NamePage {
     /// The names. A page may be empty, and may repeat names of other pages.

@@ -10,11 +10,38 @@ use crate::id::{LockName, PeriodRecord, Ttl};
 /// median.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
+/// The key prefixes that a request for period records covers.
+///
+/// Clients with different prefixes can share a store, and then share its node set. A change of that
+/// set must copy the records of all of them, or their jobs run twice in one period. A node that
+/// keeps a [marker](super::Node::memory_status) must therefore tell the two scopes apart, unless
+/// its store has no prefixes. A node without a marker may ignore the scope, because its
+/// node set cannot be changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeriodScope {
+    /// The records of this client. Names have no prefix, and the node adds its own.
+    OwnPrefix,
+    /// The records of all clients of the store. Each name includes its prefix, as `prefix:name`,
+    /// and the node adds none.
+    AllPrefixes,
+}
+
+impl PeriodScope {
+    /// The prefix that a node adds to a name in this scope, given its own.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn prefix(self, own: &str) -> &str {
+        match self {
+            Self::OwnPrefix => own,
+            Self::AllPrefixes => "",
+        }
+    }
+}
+
 /// Reads or writes the record of a period: see [`Node::period`](super::Node::period).
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct PeriodRequest {
-    /// The name of the lock.
+    /// The name of the lock, with or without a prefix: see [`PeriodScope`].
     pub name: LockName,
     /// `None` to only read.
     pub write: Option<PeriodWrite>,

@@ -93,7 +93,7 @@ impl fmt::Debug for Ticket {
     }
 }
 
-/// A ticket in one wait queue: see [`Node::has_queue`](super::Node::has_queue).
+/// A ticket in one wait queue: see [`Abilities::has_queue`](super::Abilities::has_queue).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct QueuePlace {

@@ -15,7 +15,7 @@ pub struct AcquireRequest {
     pub name: LockName,
     /// The owner, with a new token for every round.
     pub owner: OwnerToken,
-    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    /// Whether the owner is a writer or a [reader](super::Abilities::can_share).
     pub mode: LockMode,
     /// The minimum time for which the owner must hold the name.
     pub ttl: Ttl,
@@ -26,7 +26,8 @@ pub struct AcquireRequest {
     /// A text that [`inspect`](super::Node::inspect) returns for as long as the owner has the name.
     /// `None` for no text. A store may ignore it if there is no fence.
     pub description: Option<Description>,
-    /// The caller's place in the [wait queue](super::Node::has_queue). `None` to ignore the queue.
+    /// The caller's place in the [wait queue](super::Abilities::has_queue). `None` to ignore the
+    /// queue.
     pub place: Option<QueuePlace>,
 }
 
@@ -38,7 +39,7 @@ pub struct ExtendRequest {
     pub name: LockName,
     /// The owner that holds it.
     pub owner: OwnerToken,
-    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    /// Whether the owner is a writer or a [reader](super::Abilities::can_share).
     pub mode: LockMode,
     /// The minimum time for which the owner must hold the name, counted from now.
     pub ttl: Ttl,
@@ -65,7 +66,7 @@ pub struct RaiseRequest {
     pub name: LockName,
     /// The owner that holds it.
     pub owner: OwnerToken,
-    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    /// Whether the owner is a writer or a [reader](super::Abilities::can_share).
     pub mode: LockMode,
     /// How long the owner may still hold the name. The counter is kept for longer than that.
     pub ttl: Ttl,
@@ -83,7 +84,7 @@ pub struct ReleaseRequest {
     pub name: LockName,
     /// The owner that holds it.
     pub owner: OwnerToken,
-    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    /// Whether the owner is a writer or a [reader](super::Abilities::can_share).
     pub mode: LockMode,
     /// The latest deadline of this owner's requests to this node that got no reply. `None` if there
     /// are none.
@@ -106,7 +107,7 @@ pub struct RevokeRequest {
     pub name: LockName,
     /// The owner that was seen to hold it.
     pub owner: OwnerToken,
-    /// Whether the owner is a writer or a [reader](super::Node::can_share).
+    /// Whether the owner is a writer or a [reader](super::Abilities::can_share).
     pub mode: LockMode,
     /// The minimum time for which the tombstone must stay.
     pub ttl: Ttl,

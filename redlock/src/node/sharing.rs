@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Description, OwnerId};
 
-/// How an owner holds a name: see [`Node::can_share`](super::Node::can_share).
+/// How an owner holds a name: see [`Abilities::can_share`](super::Abilities::can_share).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum LockMode {
     /// A writer holds the name exclusively.

@@ -46,7 +46,8 @@ use std::sync::Arc;
 use super::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeFuture, NodeRequest, PeriodRecord,
-    PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    PeriodRequest, PeriodScope, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    Watch,
 };
 use crate::id::{Instant, LockName};
 
@@ -59,9 +60,7 @@ macro_rules! define_wrapper {
         /// A [`Node`] that forwards to another one. Override only the methods that you need; the
         /// contract of `Node` applies to them.
         ///
-        /// Each method is forwarded separately, so a wrapper that changes [`list`](Self::list) must
-        /// also override [`list_pages`](Self::list_pages). Where both traits are imported, call a
-        /// wrapper's own method as `Node::address(self)`.
+        /// Where both traits are imported, call a wrapper's own method as `Node::address(self)`.
         pub trait NodeWrapper: Send + Sync + fmt::Debug + 'static {
             /// The wrapped node.
             fn inner(&self) -> &Arc<dyn Node>;
@@ -114,10 +113,6 @@ define_wrapper! {
     getters {
         fn address() -> &str;
         fn abilities() -> Abilities;
-        fn can_revoke() -> bool;
-        fn has_queue() -> bool;
-        fn can_share() -> bool;
-        fn has_periods() -> bool;
         fn clock() -> Option<ClockReading>;
         fn memory_status() -> MemoryStatus;
         fn incarnation() -> Option<Incarnation>;
@@ -130,16 +125,13 @@ define_wrapper! {
         fn raise(request: RaiseRequest) -> Reply;
         fn release(request: ReleaseRequest) -> Released;
         fn revoke(request: RevokeRequest) -> Reply;
-        fn list() -> Vec<LockName>;
-        fn list_pages() -> NamePage;
+        fn list() -> NamePage;
         fn inspect(name: LockName) -> Inspection;
         fn watch(name: LockName) -> Watch;
         fn leave_queue(place: QueuePlace) -> ();
         fn watch_blocker(blocker: Blocker) -> Watch;
-        fn period(request: PeriodRequest) -> Option<PeriodRecord>;
-        fn list_periods() -> NamePage;
-        fn list_period_keys() -> NamePage;
-        fn period_by_key(request: PeriodRequest) -> Option<PeriodRecord>;
+        fn period(scope: PeriodScope, request: PeriodRequest) -> Option<PeriodRecord>;
+        fn list_periods(scope: PeriodScope) -> NamePage;
         fn examine() -> Examination;
         fn mark(request: MarkRequest) -> MemoryStatus;
         fn swap_roster(expected: Vec<u8>, new: Vec<u8>) -> Vec<u8>;

@@ -58,8 +58,8 @@ impl Feature {
         match self {
             Self::Renewal => true,
             Self::Wakeups => node.abilities().notification,
-            Self::Queue => node.has_queue(),
-            Self::Shared => node.can_share(),
+            Self::Queue => node.abilities().has_queue,
+            Self::Shared => node.abilities().can_share,
         }
     }
 }
@@ -112,7 +112,7 @@ impl Outcome {
 pub(super) async fn run(node: Arc<dyn Node>, lock: String, ttl: Duration) -> Vec<Outcome> {
     // The entries on a node with a queue must outlast a slow trial. Other stores may refuse such a
     // TTL.
-    let ttl = if node.has_queue() { TIMEOUT * 3 } else { ttl };
+    let ttl = if node.abilities().has_queue { TIMEOUT * 3 } else { ttl };
     let mut outcomes = Vec::new();
     for feature in Feature::ALL.into_iter().filter(|feature| feature.is_offered_by(&*node)) {
         let Ok(name) = LockName::new(format!("{lock}:{}", feature.key())) else { break };
@@ -169,7 +169,7 @@ impl Trial {
         let released = reply(self.node().watch(self.name.clone())).await?;
         self.release(0, LockMode::Exclusive).await?;
         notification(released).await?;
-        if !self.node.has_queue() {
+        if !self.node.abilities().has_queue {
             return Ok(());
         }
         // The watch of a lock also polls, so only this one shows that notifications arrive.

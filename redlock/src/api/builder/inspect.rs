@@ -89,8 +89,8 @@ impl LocksBuilder {
 
     /// Connects to the nodes and returns them without modifying them, so that you can examine them
     /// before [`init`](LocksBuilder::init). Only the settings of this builder are checked.
-    /// [`Node::memory_status`] returns what is known about a node's incarnation, and [`Node::probe`]
-    /// shows why a node cannot be reached.
+    /// [`Node::memory_status`] returns what is known about a node's incarnation, and
+    /// [`Node::probe`] shows why a node cannot be reached.
     ///
     /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
@@ -241,7 +241,7 @@ async fn read_periods(
 ) -> Result<Vec<Period>, PeriodError> {
     // Periods exist only if all nodes support them, and never for a semaphore's permits.
     let mut jobs = BTreeSet::new();
-    if driver.nodes().iter().all(|node| node.has_periods()) {
+    if driver.node_without(|abilities| abilities.has_periods).is_none() {
         jobs.extend(names.iter().filter(|name| name.permit().is_none()).cloned());
     }
 

@@ -12,19 +12,15 @@ use crate::id::{Instant, LockName};
 use crate::node::wrapper::NodeWrapper;
 use crate::node::{
     Abilities, Blocker, ClockReading, Incarnation, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind,
-    NodeFuture, NodeRequest, ReplyTo, Watch,
+    NodeFuture, NodeRequest, PeriodScope, ReplyTo, Watch,
 };
 
 pub(super) struct UserNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
     address: Arc<str>,
-    // The node's initial values, which are returned if a later call panics.
+    /// The node's initial abilities, which are returned if a later call panics.
     abilities: Abilities,
-    can_revoke: bool,
-    has_queue: bool,
-    can_share: bool,
-    has_periods: bool,
     /// The last known incarnation, which is returned if a later call panics. Any other value would
     /// look like a restart.
     incarnation: Mutex<Option<Incarnation>>,
@@ -37,10 +33,6 @@ impl UserNode {
             env: Arc::clone(env),
             address: node.address().into(),
             abilities: node.abilities(),
-            can_revoke: node.can_revoke(),
-            has_queue: node.has_queue(),
-            can_share: node.can_share(),
-            has_periods: node.has_periods(),
             incarnation: Mutex::new(None),
         })
     }
@@ -147,16 +139,12 @@ impl NodeWrapper for UserNode {
         guard_watch(Arc::clone(&self.address), self.forward(|node| node.watch_blocker(blocker)))
     }
 
-    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        guard_pages(Arc::clone(&self.address), self.forward(Node::list_pages))
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
+        guard_pages(Arc::clone(&self.address), self.forward(Node::list))
     }
 
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        guard_pages(Arc::clone(&self.address), self.forward(Node::list_periods))
-    }
-
-    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
-        guard_pages(Arc::clone(&self.address), self.forward(Node::list_period_keys))
+    fn list_periods(self: Arc<Self>, scope: PeriodScope) -> NodeFuture<NamePage> {
+        guard_pages(Arc::clone(&self.address), self.forward(move |node| node.list_periods(scope)))
     }
 
     fn reconnect(&self) -> Option<NodeFuture<()>> {
@@ -185,22 +173,6 @@ impl NodeWrapper for UserNode {
 
     fn abilities(&self) -> Abilities {
         catch_panic(|| self.node.abilities()).unwrap_or(self.abilities)
-    }
-
-    fn can_revoke(&self) -> bool {
-        catch_panic(|| self.node.can_revoke()).unwrap_or(self.can_revoke)
-    }
-
-    fn has_queue(&self) -> bool {
-        catch_panic(|| self.node.has_queue()).unwrap_or(self.has_queue)
-    }
-
-    fn can_share(&self) -> bool {
-        catch_panic(|| self.node.can_share()).unwrap_or(self.can_share)
-    }
-
-    fn has_periods(&self) -> bool {
-        catch_panic(|| self.node.has_periods()).unwrap_or(self.has_periods)
     }
 }
 

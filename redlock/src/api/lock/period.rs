@@ -55,10 +55,9 @@ impl Lock {
 
         // Period records use a fencing token as their version, so the nodes must support fencing
         // too.
-        for node in client.driver.nodes() {
-            if !node.has_periods() || !node.abilities().fencing {
-                return Err(AcquireError::PeriodUnsupported { node: node.address().into() });
-            }
+        let unsupported = client.driver.node_without(|abilities| abilities.has_periods && abilities.fencing);
+        if let Some(node) = unsupported {
+            return Err(AcquireError::PeriodUnsupported { node });
         }
 
         Ok(())

@@ -21,9 +21,9 @@ impl Lock {
             return None;
         }
 
-        if let Some(node) = client.driver.nodes().iter().find(|node| !node.has_queue()) {
+        if let Some(node) = client.driver.node_without(|abilities| abilities.has_queue) {
             return Some(IgnoredPriority {
-                reason: format!("{} has no wait queue", node.address()),
+                reason: format!("{node} has no wait queue"),
                 advice: "use only Redis or Valkey nodes, or set no priority",
             });
         }

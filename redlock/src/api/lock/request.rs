@@ -195,9 +195,9 @@ impl Lock {
         }
 
         if self.kind == LockKind::Shared
-            && let Some(node) = client.driver.nodes().iter().find(|node| !node.can_share())
+            && let Some(node) = client.driver.node_without(|abilities| abilities.can_share)
         {
-            return Err(AcquireError::SharingUnsupported { node: node.address().into() });
+            return Err(AcquireError::SharingUnsupported { node });
         }
         if let LockKind::Semaphore { permits } = self.kind
             && !(1..=slot::MAX_PERMITS).contains(&permits)
@@ -217,8 +217,8 @@ fn validate_min_hold_time(client: &ClientState, time: Duration) -> Result<(), Ac
         return Err(AcquireError::LeastTimeAboveMax { time, max });
     }
 
-    if let Some(node) = client.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
-        return Err(AcquireError::EndsWithHolder { node: node.address().into() });
+    if let Some(node) = client.driver.node_without(|abilities| abilities.outlives_holder) {
+        return Err(AcquireError::EndsWithHolder { node });
     }
 
     Ok(())

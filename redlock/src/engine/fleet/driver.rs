@@ -17,7 +17,7 @@ use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::id::MemoryStatus;
-use crate::node::{Cause, EnsembleNode, Node, NodeError, RefusalReason, Reply};
+use crate::node::{Abilities, Cause, EnsembleNode, Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::safety::coarse_clock::token_time;
 use crate::protocol::{DriftFactor, Quorum, Vote};
@@ -41,6 +41,8 @@ pub(crate) struct Driver {
     pub(crate) node_timeout: Duration,
     pub(crate) protections: Protections,
     pub(super) nodes: Vec<Arc<dyn Node>>,
+    /// The nodes' abilities. They never change, so a call need not ask each node for them.
+    abilities: Vec<Abilities>,
     /// The nodes' addresses, shared with every report.
     pub(super) addresses: Arc<[Arc<str>]>,
     /// Whether the clock of any node is too coarse for its fencing counters.
@@ -73,9 +75,10 @@ impl Driver {
         restart_guard: Option<RestartGuardState>,
     ) -> Arc<Self> {
         let addresses: Arc<[Arc<str>]> = nodes.iter().map(|node| node.address().into()).collect();
+        let abilities: Vec<Abilities> = nodes.iter().map(|node| node.abilities()).collect();
         let meters = Meters::new(&addresses);
         Arc::new(Self {
-            counts_from_coarse_clock: nodes.iter().any(|node| node.abilities().counts_from_coarse_clock),
+            counts_from_coarse_clock: abilities.iter().any(|node| node.counts_from_coarse_clock),
             process: Process::current(),
             dispatcher: Dispatcher::new(&env, quorum, &addresses, &meters),
             env,
@@ -83,12 +86,13 @@ impl Driver {
             ensembles: OnceLock::new(),
             quorum,
             drift,
-            awaits_replicas: nodes.iter().any(|node| node.abilities().awaits_replicas),
+            awaits_replicas: abilities.iter().any(|node| node.awaits_replicas),
             node_timeout,
             protections,
             checks: Checks::new(nodes.len(), protections),
             duplicates: Duplicates::new(nodes.len()),
             nodes,
+            abilities,
             addresses,
             restart_guard,
             renewal: OnceLock::new(),
@@ -105,6 +109,16 @@ impl Driver {
         &self.nodes
     }
 
+    pub(crate) fn abilities(&self, node: usize) -> &Abilities {
+        &self.abilities[node]
+    }
+
+    /// The address of the first node that lacks an ability.
+    pub(crate) fn node_without(&self, ability: fn(&Abilities) -> bool) -> Option<Arc<str>> {
+        let node = self.abilities.iter().position(|abilities| !ability(abilities))?;
+        Some(Arc::clone(&self.addresses[node]))
+    }
+
     /// The known status of each node's marker. Does not contact the nodes.
     pub(crate) fn statuses(&self) -> Vec<MemoryStatus> {
         self.nodes.iter().map(|node| node.memory_status()).collect()
@@ -112,7 +126,7 @@ impl Driver {
 
     /// Whether all nodes keep a wait queue.
     pub(crate) fn has_queue(&self) -> bool {
-        self.nodes.iter().all(|node| node.has_queue())
+        self.node_without(|abilities| abilities.has_queue).is_none()
     }
 
     /// Whether this process was forked after the driver was built. Its threads and connections then

@@ -21,7 +21,7 @@ impl ReleaseHold {
         node: usize,
         slot: &mut Option<Weak<dyn ShutdownHold>>,
     ) -> Option<Arc<Self>> {
-        if !driver.nodes()[node].abilities().awaits_replicas {
+        if !driver.abilities(node).awaits_replicas {
             return None;
         }
 

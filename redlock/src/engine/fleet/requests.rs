@@ -97,7 +97,7 @@ impl Driver {
 
     /// Lists the names that somebody may hold on a node.
     pub(crate) async fn list(&self, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
-        self.collect_pages(node, Arc::clone(&self.nodes[node]).list_pages()).await
+        self.collect_pages(node, Arc::clone(&self.nodes[node]).list()).await
     }
 
     /// Collects all names of a paged listing from one node. `request` fetches the first page.

@@ -10,12 +10,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 
 use super::query::{MAX_CONCURRENT_READS, names_on};
-use super::register::Scope;
 use super::{PeriodError, Register};
 use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;
-use crate::node::NodeError;
+use crate::node::{NodeError, PeriodScope};
 use crate::protocol::Quorum;
 
 /// Copies all records to the `required` nodes, and to every other node that replies. Returns the
@@ -33,7 +32,7 @@ pub(crate) async fn copy_all(
 
     // First copy the records under this client's key prefix. They are addressed by lock name rather
     // than by full key, because the prefix may differ from node to node.
-    let own = copier.copy_scope(Scope::OwnPrefix, &is_old).await;
+    let own = copier.copy_scope(PeriodScope::OwnPrefix, &is_old).await;
     // Only tests turn this safeguard off.
     if !driver.protections.copy_all_periods() {
         return own;
@@ -41,7 +40,7 @@ pub(crate) async fn copy_all(
 
     // Then copy the records under all prefixes, even if the first pass failed. Return only this
     // pass's count, because it includes our own records.
-    let all = copier.copy_scope(Scope::AllPrefixes, &is_old).await;
+    let all = copier.copy_scope(PeriodScope::AllPrefixes, &is_old).await;
     own.and(all)
 }
 
@@ -70,7 +69,11 @@ struct Listing {
 impl Copier<'_> {
     /// Copies every record that the nodes list in `scope`. Copies as much as possible first, and
     /// then fails if a record or a required node may have been missed.
-    async fn copy_scope(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Result<usize, PeriodError> {
+    async fn copy_scope(
+        &self,
+        scope: PeriodScope,
+        is_old: &impl Fn(usize) -> bool,
+    ) -> Result<usize, PeriodError> {
         let listing = self.list(scope, is_old).await;
         let has_records = !listing.names.is_empty();
         let copied = self.copy_each(scope, listing.names, &listing.responsive).await;
@@ -92,7 +95,7 @@ impl Copier<'_> {
 
     /// Lists the records of all nodes. Waits for every node rather than a quorum, because the
     /// fastest replies tend to come from empty nodes.
-    async fn list(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Listing {
+    async fn list(&self, scope: PeriodScope, is_old: &impl Fn(usize) -> bool) -> Listing {
         let driver = self.driver;
         let lists = join_all((0..driver.nodes().len()).map(|node| names_on(driver, node, scope))).await;
 
@@ -127,7 +130,7 @@ impl Copier<'_> {
     /// number of running periods, or the first error.
     async fn copy_each(
         &self,
-        scope: Scope,
+        scope: PeriodScope,
         names: BTreeSet<LockName>,
         responsive: &[usize],
     ) -> Result<usize, PeriodError> {
@@ -151,7 +154,7 @@ impl Copier<'_> {
     /// running.
     async fn copy_record(
         &self,
-        scope: Scope,
+        scope: PeriodScope,
         name: LockName,
         responsive: &[usize],
     ) -> Result<bool, PeriodError> {

@@ -7,14 +7,13 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::register::Scope;
 use super::{NoQuorum, Register};
 use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, in_one_line};
 use crate::engine::hold::holder::Holder;
 use crate::id::{InvalidName, LockName, debug_as_message};
-use crate::node::{Description, NodeError};
+use crate::node::{Description, NodeError, PeriodScope};
 use crate::protocol::safety::period::Reading;
 use crate::protocol::safety::validation::Purpose;
 
@@ -128,7 +127,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     let validator = driver.query_validator(Purpose::Record);
     let started = driver.time_round();
     let mut lists: FuturesUnordered<_> =
-        (0..driver.nodes().len()).map(|node| names_on(driver, node, Scope::OwnPrefix)).collect();
+        (0..driver.nodes().len()).map(|node| names_on(driver, node, PeriodScope::OwnPrefix)).collect();
 
     let mut names = BTreeSet::new();
     let mut replies = Vec::new();
@@ -170,12 +169,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
 pub(super) async fn names_on(
     driver: &Driver,
     node: usize,
-    scope: Scope,
+    scope: PeriodScope,
 ) -> (usize, Result<BTreeSet<LockName>, NodeError>) {
-    let store = Arc::clone(&driver.nodes()[node]);
-    let first = match scope {
-        Scope::OwnPrefix => store.list_periods(),
-        Scope::AllPrefixes => store.list_period_keys(),
-    };
+    let first = Arc::clone(&driver.nodes()[node]).list_periods(scope);
     (node, driver.collect_pages(node, first).await)
 }

@@ -11,7 +11,7 @@ use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply, count_validated};
 use crate::id::{Instant, LockName, PeriodRecord};
-use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodWrite};
+use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodScope, PeriodWrite};
 use crate::protocol::RequestKind;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
 use crate::protocol::safety::validation::{Purpose, Validated};
@@ -24,21 +24,12 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_m
 /// The record that each node has after a request, in order of arrival.
 type Replies = Vec<IndexedReply<Validated<Option<PeriodRecord>>>>;
 
-/// How a name maps to the key of its record.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Scope {
-    /// Each node adds its prefix to the name.
-    OwnPrefix,
-    /// The name already includes a key prefix, so the node does not add its own.
-    AllPrefixes,
-}
-
 /// The record of one name on all nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Register {
     pub(super) driver: Arc<Driver>,
     pub(super) name: LockName,
-    pub(super) scope: Scope,
+    pub(super) scope: PeriodScope,
     pub(super) timeout: Duration,
     pub(super) kind: RequestKind,
 }
@@ -59,7 +50,7 @@ impl Register {
         Self {
             driver: Arc::clone(driver),
             name,
-            scope: Scope::OwnPrefix,
+            scope: PeriodScope::OwnPrefix,
             timeout,
             kind: RequestKind::FollowUp,
         }
@@ -221,19 +212,14 @@ impl Register {
         })
     }
 
-    /// Builds the request for one node. `self.scope` decides whether the node adds its key prefix
-    /// to the name.
+    /// Builds the request for one node.
     fn call(&self, node: usize, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         let hold = match &mut request.write {
             Some(write) => ReleaseHold::attach(&self.driver, node, &mut write.hold),
             None => None,
         };
 
-        let store = Arc::clone(&self.driver.nodes()[node]);
-        let reply = match self.scope {
-            Scope::OwnPrefix => store.period(request),
-            Scope::AllPrefixes => store.period_by_key(request),
-        };
+        let reply = Arc::clone(&self.driver.nodes()[node]).period(self.scope, request);
         let Some(hold) = hold else { return reply };
 
         // Delay shutdown even if the write returned an error. After a failover, the backend also

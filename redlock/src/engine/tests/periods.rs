@@ -1,4 +1,5 @@
 use super::fixture::*;
+use crate::node::PeriodScope;
 use crate::{AcquireError, Lock, LostReason, NodeChange, PeriodError};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -13,11 +14,14 @@ fn store_period(fleet: &Fleet, store: usize) {
     let record = PeriodRecord { version: HIGH_TOKEN, started: now, due, expires: due, holder: String::new() };
 
     let request = PeriodRequest { name: name(), write: Some(PeriodWrite::new(record, now)) };
-    fleet.run(fleet.store(store).period(request)).unwrap();
+    fleet.run(fleet.store(store).period(PeriodScope::OwnPrefix, request)).unwrap();
 }
 
 fn has_record(fleet: &Fleet, store: usize) -> bool {
-    fleet.run(fleet.store(store).period(PeriodRequest::read(name()))).unwrap().is_some()
+    fleet
+        .run(fleet.store(store).period(PeriodScope::OwnPrefix, PeriodRequest::read(name())))
+        .unwrap()
+        .is_some()
 }
 
 #[test]

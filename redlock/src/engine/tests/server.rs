@@ -98,7 +98,8 @@ impl wrapper::NodeWrapper for Server {
     }
 
     fn abilities(&self) -> Abilities {
-        self.state().abilities
+        let declared = self.state().abilities;
+        Abilities { can_revoke: true, has_queue: true, can_share: true, has_periods: true, ..declared }
     }
 
     fn clock(&self) -> Option<ClockReading> {
@@ -149,25 +150,21 @@ impl wrapper::NodeWrapper for Server {
         self.serve(Call::Inspect, self.store().inspect(name))
     }
 
-    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        self.serve(Call::List, self.store().list_pages())
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
+        self.serve(Call::List, self.store().list())
     }
 
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        self.serve(Call::List, self.store().list_periods())
+    fn list_periods(self: Arc<Self>, scope: PeriodScope) -> NodeFuture<NamePage> {
+        self.serve(Call::List, self.store().list_periods(scope))
     }
 
-    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
-        Node::list_periods(self)
-    }
-
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         let call = if request.write.is_some() { Call::WritePeriod } else { Call::ReadPeriod };
-        self.serve(call, self.store().period(request))
-    }
-
-    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Node::period(self, request)
+        self.serve(call, self.store().period(scope, request))
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {

@@ -47,11 +47,12 @@ fn one_node_that_cannot_keep_a_promise_refuses_the_request() {
     let fleet = Fleet::new(3);
     fleet.server(1).abilities.outlives_holder = false;
     fleet.server(1).abilities.fencing = false;
+    let locks = fleet.run(fleet.builder(0..3).fencing(false).build()).unwrap();
 
-    let lasting = fleet.locks.lock(NAME).hold_at_least(SECOND);
+    let lasting = locks.lock(NAME).hold_at_least(SECOND);
     assert!(matches!(fleet.run(lasting.acquire()), Err(AcquireError::EndsWithHolder { .. })));
 
-    let periodic = fleet.locks.lock(NAME).once_per(SECOND);
+    let periodic = locks.lock(NAME).once_per(SECOND);
     assert!(matches!(fleet.run(periodic.acquire()), Err(AcquireError::PeriodUnsupported { .. })));
 }
 

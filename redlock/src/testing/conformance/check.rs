@@ -116,7 +116,8 @@ pub enum Need {
     Durable,
     /// [`Abilities::settable_clock`].
     SettableClock,
-    /// A [`memory_status`](crate::node::Node::memory_status) that is not [`MemoryStatus::Unguarded`].
+    /// A [`memory_status`](crate::node::Node::memory_status) that is not
+    /// [`MemoryStatus::Unguarded`].
     Marker,
     /// [`MemoryStatus::Unguarded`].
     NoMarker,
@@ -126,13 +127,13 @@ pub enum Need {
     Restarting,
     /// [`Subject::forgetting`].
     Forgetting,
-    /// [`Node::can_revoke`].
+    /// [`Abilities::can_revoke`].
     Revocation,
-    /// [`Node::has_queue`].
+    /// [`Abilities::has_queue`].
     WaitQueue,
-    /// [`Node::can_share`].
+    /// [`Abilities::can_share`].
     Sharing,
-    /// [`Node::has_periods`].
+    /// [`Abilities::has_periods`].
     Periods,
 }
 
@@ -150,10 +151,10 @@ impl Need {
             Self::Descriptions => abilities.descriptions,
             Self::Notification => abilities.notification,
             Self::NoNotification => !abilities.notification,
-            Self::Revocation => node.can_revoke(),
-            Self::Periods => node.has_periods(),
-            Self::WaitQueue => node.has_queue(),
-            Self::Sharing => node.can_share(),
+            Self::Revocation => abilities.can_revoke,
+            Self::Periods => abilities.has_periods,
+            Self::WaitQueue => abilities.has_queue,
+            Self::Sharing => abilities.can_share,
             Self::LateRefused => abilities.late_requests == LateRequests::Refused,
             Self::LateEndsInTime => abilities.late_requests == LateRequests::EndsInTime,
             Self::Durable => abilities.durability == Durability::Durable,
@@ -175,10 +176,10 @@ impl fmt::Display for Need {
             Self::Descriptions => "for nodes that keep descriptions (`Abilities::descriptions`)",
             Self::Notification => "for nodes that notify (`Abilities::notification`)",
             Self::NoNotification => "for nodes that do not notify (`Abilities::notification`)",
-            Self::Revocation => "for nodes that can revoke (`Node::can_revoke`)",
-            Self::Periods => "for nodes that keep period records (`Node::has_periods`)",
-            Self::WaitQueue => "for nodes with a wait queue (`Node::has_queue`)",
-            Self::Sharing => "for nodes with shared locks (`Node::can_share`)",
+            Self::Revocation => "for nodes that can revoke (`Abilities::can_revoke`)",
+            Self::Periods => "for nodes that keep period records (`Abilities::has_periods`)",
+            Self::WaitQueue => "for nodes with a wait queue (`Abilities::has_queue`)",
+            Self::Sharing => "for nodes with shared locks (`Abilities::can_share`)",
             Self::LateRefused => "for nodes that refuse late requests (`Abilities::late_requests`)",
             Self::LateEndsInTime => "for nodes whose late grants end in time (`Abilities::late_requests`)",
             Self::Durable => "for durable nodes (`Abilities::durability`)",

@@ -1,10 +1,12 @@
 //! Revocations, and lists of names.
 
+use futures::TryFutureExt as _;
+
 use super::check::{TestResult, checks, ensure};
 use super::client::{Claim, Client};
 use super::fixture::Fixture;
 use crate::id::Ttl;
-use crate::node::{NodeErrorKind, OwnerId, RefusalReason, Reply, RevokeRequest};
+use crate::node::{NamePage, NodeErrorKind, OwnerId, RefusalReason, Reply, RevokeRequest};
 
 checks! {
     a_revoked_owner_is_told_by_its_tombstone [Revocation]:
@@ -90,7 +92,8 @@ async fn every_name_that_is_held_is_listed(fixture: Fixture) -> TestResult {
         fixture.one().send_acquire(request).await?.granted("a free name")?;
     }
 
-    let listed = fixture.other().reply("a list", node.clone().list()).await?.value;
+    let list = Box::pin(node.clone().list().and_then(NamePage::into_all));
+    let listed = fixture.other().reply("a list", list).await?.value;
     for claim in &claims {
         let is_listed = listed.contains(&claim.name);
         ensure!(is_listed, "a list with every name that is held"; "{:?} is missing", claim.name);

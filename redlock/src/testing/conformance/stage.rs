@@ -158,7 +158,8 @@ impl Stage {
 
     /// Admits the node without a quarantine, as `redlock init` does.
     pub(super) async fn init(&self, client: &Client) -> TestResult<MemoryStatus> {
-        let incarnation = Incarnation::new(self.subject.env.now().as_nanos());
+        // Use a random number, so that equal incarnations show that two namespaces share a marker.
+        let incarnation = Incarnation::new(self.subject.env.jitter());
         let mark = Mark::Init { incarnation, floor: 0 };
         client.mark(MarkRequest::new(node_set(), mark)).await
     }

@@ -8,8 +8,8 @@ use crate::id::LockName;
 use crate::node::wrapper::NodeWrapper;
 use crate::node::{
     AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
-    MarkRequest, MemoryStatus, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    MarkRequest, MemoryStatus, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 impl NodeWrapper for FaultyNode {
@@ -26,8 +26,13 @@ impl NodeWrapper for FaultyNode {
     }
 
     /// Returns one page, because later pages would bypass the faults.
-    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        Box::pin(async move { Ok(NamePage::new(Node::list(self).await?, None)) })
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
+        self.forward(|node| {
+            Box::pin(async move {
+                let names = node.list().await?.into_all().await?;
+                Ok(NamePage::new(names, None))
+            })
+        })
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
@@ -59,12 +64,12 @@ impl NodeWrapper for FaultyNode {
         Box::pin(self.send(what, move |node| node.revoke(request)))
     }
 
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(self.send(Subject::of_period(&request), move |node| node.period(request)))
-    }
-
-    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(self.send(Subject::of_period(&request), move |node| node.period_by_key(request)))
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(self.send(Subject::of_period(&request), move |node| node.period(scope, request)))
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {

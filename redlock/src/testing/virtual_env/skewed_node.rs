@@ -13,7 +13,8 @@ use crate::node::clock::NodeClock;
 use crate::node::wrapper::NodeWrapper;
 use crate::node::{
     AcquireRequest, ClockReading, ExtendRequest, Identity, MarkRequest, MemoryStatus, Node, NodeError,
-    NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply,
+    RevokeRequest,
 };
 
 /// Translates the deadlines of one client into the node's time. It estimates the node's clock from
@@ -132,12 +133,12 @@ impl NodeWrapper for SkewedNode {
         })
     }
 
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.send(Arc::clone(&self.node).period(request)).await })
-    }
-
-    fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.send(Arc::clone(&self.node).period_by_key(request)).await })
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
+        Box::pin(async move { self.send(Arc::clone(&self.node).period(scope, request)).await })
     }
 
     fn clock(&self) -> Option<ClockReading> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, wrapper};
+use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, wrapper};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::{AcquireError, Lock, LockGuard, Locks};
 use redlock_testkit::network::Direction;
@@ -171,12 +171,16 @@ impl wrapper::NodeWrapper for Recorder {
         &self.node
     }
 
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         if request.write.is_some() {
             self.first_write.get_or_init(|| request.clone());
         }
 
-        Arc::clone(&self.node).period(request)
+        Arc::clone(&self.node).period(scope, request)
     }
 }
 
@@ -193,7 +197,7 @@ fn late_record(fixture: &Fixture) -> Result {
     // The write of the reset arrives a second time.
     for recorder in &recorders {
         let Some(write) = recorder.first_write.get() else { return bad("the reset has left out a node") };
-        block_on(Arc::clone(&recorder.node).period(write.clone()))?;
+        block_on(Arc::clone(&recorder.node).period(PeriodScope::OwnPrefix, write.clone()))?;
     }
 
     bad_if(has_run && start_job(fixture, &host)?.is_some(), "the job runs twice after one reset")

@@ -205,7 +205,8 @@ impl Turns {
 
     /// A quarter of the turns only read, if the nodes have shared locks.
     fn draw_mode(&mut self) -> LockMode {
-        let may_read = self.habit == Habit::Mixed && self.locks.nodes().iter().all(|node| node.can_share());
+        let may_read =
+            self.habit == Habit::Mixed && self.locks.nodes().iter().all(|node| node.abilities().can_share);
         if !may_read {
             return LockMode::Exclusive;
         }

@@ -10,8 +10,8 @@ use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
     AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
     MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest,
-    PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
-    Watch,
+    PeriodRecord, PeriodRequest, PeriodScope, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply,
+    RevokeRequest, Watch,
 };
 use redlock::testing::faulty::Op;
 use redlock::{Instant, LockName, OwnerToken};
@@ -318,13 +318,25 @@ impl NodeWrapper for Spy {
         self.address.send(move |node| node.mark(request))
     }
 
-    fn period(self: Arc<Self>, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        mut request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
+        if scope == PeriodScope::AllPrefixes {
+            return self.address.send(move |node| node.period(scope, request));
+        }
+
         request.name = self.group.key(&request.name);
-        self.track(self.address.send(|node| node.period(request)))
+        self.track(self.address.send(move |node| node.period(scope, request)))
     }
 
-    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        let request = self.address.send(|node| node.list_periods());
+    fn list_periods(self: Arc<Self>, scope: PeriodScope) -> NodeFuture<NamePage> {
+        let request = self.address.send(move |node| node.list_periods(scope));
+        if scope == PeriodScope::AllPrefixes {
+            return request;
+        }
+
         Box::pin(async move { Ok(NamePage::new(self.group.names(request.await?.names), None)) })
     }
 
@@ -333,13 +345,9 @@ impl NodeWrapper for Spy {
         self.track(self.address.send(|node| node.inspect(key)))
     }
 
-    fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
+    fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         let request = self.address.send(|node| node.list());
-        Box::pin(async move { Ok(self.group.names(request.await?)) })
-    }
-
-    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-        Box::pin(async move { Ok(NamePage::new(Node::list(self).await?, None)) })
+        Box::pin(async move { Ok(NamePage::new(self.group.names(request.await?.names), None)) })
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {

@@ -13,7 +13,7 @@ use crate::backend::redis::config::{RedisConfig, acl};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
-use crate::node::{NamePage, NodeErrorKind, NodeFuture};
+use crate::node::{NamePage, NodeErrorKind, NodeFuture, PeriodScope};
 
 /// The number of keys per `SCAN` step. The server is blocked for the duration of each step.
 const SCAN_COUNT: i64 = 1_000;
@@ -23,10 +23,8 @@ const SCAN_COUNT: i64 = 1_000;
 pub(crate) enum Listed {
     /// The locks of this client's prefix.
     Locks,
-    /// The period records of this client's prefix.
-    Periods,
-    /// The period records of all prefixes.
-    PeriodKeys,
+    /// The period records.
+    Periods(PeriodScope),
 }
 
 pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<NamePage> {
@@ -68,7 +66,7 @@ async fn scan(
     cursor: Value,
 ) -> Result<(Vec<LockName>, Option<Value>), Failure> {
     let pattern = match listed {
-        Listed::Periods | Listed::PeriodKeys => format!("{}*", keys::PERIOD),
+        Listed::Periods(_) => format!("{}*", keys::PERIOD),
         Listed::Locks if config.prefix.is_empty() => acl::auxiliary_keys(),
         Listed::Locks => acl::main_keys(&config.prefix),
     };
@@ -96,8 +94,8 @@ fn name_of(key: &[u8], prefix: &str, listed: Listed) -> Option<LockName> {
     match listed {
         Listed::Locks if prefix.is_empty() => keys::name_of(prefix, keys::main_of(key)?),
         Listed::Locks => keys::name_of(prefix, key),
-        Listed::Periods => keys::name_of(prefix, keys::main_of_period(key)?),
-        Listed::PeriodKeys => {
+        Listed::Periods(PeriodScope::OwnPrefix) => keys::name_of(prefix, keys::main_of_period(key)?),
+        Listed::Periods(PeriodScope::AllPrefixes) => {
             let plain = keys::unescaped(keys::main_of_period(key)?);
             LockName::with_prefix(plain, RedisConfig::MAX_PREFIX)
         }

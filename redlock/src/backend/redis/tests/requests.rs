@@ -163,7 +163,7 @@ async fn failed_write_of_a_period_has_an_unknown_effect() {
 
     let record = PeriodRecord { version: 2, started: 0, due: 1, expires: 1, holder: String::new() };
     let request = PeriodRequest { name: name(), write: Some(PeriodWrite::new(record, 0)) };
-    assert_eq!(node.period(request).await.unwrap_err().effect, Effect::Unknown);
+    assert_eq!(node.period(PeriodScope::OwnPrefix, request).await.unwrap_err().effect, Effect::Unknown);
 }
 
 #[tokio::test]

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use futures::future::{Either, select};
 
 use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};
-use crate::node::{Code, Node, NodeError, NodeErrorKind};
+use crate::node::{Code, NamePage, Node, NodeError, NodeErrorKind};
 use crate::telemetry::events;
 
 /// The minimum time that a node gets to list its locks.
@@ -80,7 +81,7 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Resu
 /// The caller must set a timeout, because the retries have no limit.
 async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
     let mut names = loop {
-        match Arc::clone(node).list().await {
+        match Arc::clone(node).list().and_then(NamePage::into_all).await {
             // Retry after a pause. Another client has changed the marker, and the backend is
             // rereading it.
             Err(error) if error.kind == NodeErrorKind::NotReady => {

@@ -50,7 +50,7 @@ impl Lease {
         // Check whether this request may have to wait for replicas, as extensions do behind
         // Sentinel. Explicit extensions have the kind `FollowUp`.
         let may_extend = matches!(envelope.kind, RequestKind::Renewal | RequestKind::FollowUp);
-        let awaits_replicas = may_extend && self.driver.nodes()[node].abilities().awaits_replicas;
+        let awaits_replicas = may_extend && self.driver.abilities(node).awaits_replicas;
 
         if let Some(sent) = dispatcher.try_send(node, &envelope, now) {
             let give_up_at = reply_deadline(&sent, timeout, deadline);

@@ -12,7 +12,9 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use redlock::Protections;
 use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
-use redlock::node::{Effect, Node, NodeError, NodeErrorKind, OwnerId, PeriodRequest, ReleaseRequest, Reply};
+use redlock::node::{
+    Effect, Node, NodeError, NodeErrorKind, OwnerId, PeriodRequest, PeriodScope, ReleaseRequest, Reply,
+};
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::asking::{acquisition, extension, is_granted, name, owner};
 use redlock_testkit::hostile::{HostileServer, Treatment, is};
@@ -57,7 +59,7 @@ fn ask(node: &Arc<dyn Node>, kind: u8, number: u8) -> BoxFuture<'static, Result<
             4 => !node.release(ReleaseRequest::new(name(held), owner(RIVAL), None)).await?.was_held,
             5 => node.inspect(name(held)).await?.owner == holder,
             _ => node
-                .period(PeriodRequest::read(name(held)))
+                .period(PeriodScope::OwnPrefix, PeriodRequest::read(name(held)))
                 .await?
                 .is_some_and(|it| it.version() == u64::from(number)),
         })
@@ -205,7 +207,7 @@ fn error_of_the_next_request_hides_no_grant() {
         |request| if request.contains(&"redlock:a".to_owned()) { Treatment::Lose } else { Treatment::Pass },
     );
     let granted = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
-    let refused = Arc::clone(&node).period(PeriodRequest::read(name("list")));
+    let refused = Arc::clone(&node).period(PeriodScope::OwnPrefix, PeriodRequest::read(name("list")));
     let (vote, _) = ends(&env, "asking", futures::future::join(granted, refused));
     assert_eq!(vote.unwrap_err().effect, Effect::Unknown);
     eventually("it is connected again", || {

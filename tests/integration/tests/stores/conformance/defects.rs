@@ -11,7 +11,7 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use redlock::node::{
     AcquireRequest, Blocker, Description, Durability, Effect, ExtendRequest, Fence, Grant, LateRequests,
-    LockMode, Mark, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRequest,
+    LockMode, Mark, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture, PeriodScope,
     QueuePlace, RaiseRequest, Refusal, ReleaseRequest, Reply, RevokeRequest, Ticket, Watch,
 };
 use redlock::testing::conformance::{self, Outcome, Subject};
@@ -19,7 +19,7 @@ use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{LockName, OwnerToken, Protections, Ttl};
 
 use crate::conformance::memory::Tables;
-use crate::conformance::wrong::{Ask, Examine, List, Look, Place, Probe, Wait, Wrong, WrongNode};
+use crate::conformance::wrong::{Ask, Examine, List, Look, Period, Place, Probe, Wait, Wrong, WrongNode};
 use crate::conformance::wrong_stores::{Driver, extension_in_two_steps, release_in_two_steps};
 
 /// A node with a defect, and the checks that are there to find it.
@@ -257,7 +257,7 @@ fn revoking() -> Vec<Defect> {
                 if is_held { it.ask(at.node).await } else { Ok(Reply::Granted(Grant::default())) }
             });
         store "forgets a name in its list" finds [every_name_that_is_held_is_listed]
-            wrong().says::<List>(|it| drop(it.pop()));
+            wrong().says::<List>(|it| drop(it.names.pop()));
     }
 }
 
@@ -300,7 +300,13 @@ fn telling() -> Vec<Defect> {
     let (wrong, [looks, probes]) = (Wrong::default, [(); 2].map(|()| AtomicU64::new(0)));
     defects! {
         store "drops period records" finds [the_greatest_period_record_stays period_records_are_listed]
-            wrong().asks::<PeriodRequest>(|it| it.write = None);
+            wrong().asks::<Period>(|it| it.1.write = None);
+        store "adds its prefix to a name that has one" finds [period_records_of_all_prefixes_can_be_copied]
+            wrong().asks::<Period>(|Period(scope, request)| {
+                if *scope == PeriodScope::AllPrefixes {
+                    request.name = LockName::new([b"prefix:", request.name.as_bytes()].concat()).unwrap();
+                }
+            });
         store "does not show for how long" finds [a_look_agrees_with_what_was_done]
             wrong().says::<Look>(|it| it.remaining = None);
         store "takes what is looked at" finds [a_look_changes_nothing]

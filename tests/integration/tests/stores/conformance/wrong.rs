@@ -11,7 +11,7 @@ use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Inspection,
     MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeFuture, PeriodRecord, PeriodRequest,
-    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    PeriodScope, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
 /// The context of a defect.
@@ -30,7 +30,7 @@ impl Place {
     }
 }
 
-/// A request to a node. Those that consist of a name alone, or of nothing, have a type here.
+/// A request to a node. Those that the library has no single type for have one here.
 pub(crate) trait Ask: Clone + Send + Sync + 'static {
     type Answer: Send + 'static;
     fn ask(self, node: Arc<dyn Node>) -> NodeFuture<Self::Answer>;
@@ -50,9 +50,11 @@ pub(crate) struct List;
 pub(crate) struct Look(pub(crate) LockName);
 #[derive(Clone)]
 pub(crate) struct Wait(pub(crate) LockName);
+#[derive(Clone)]
+pub(crate) struct Period(pub(crate) PeriodScope, pub(crate) PeriodRequest);
 
 macro_rules! requests {
-    ($($operation:ident($($given:ident: $type:ty)?) -> $answer:ty, $request:ty: $made:expr, $send:expr;)+) => {
+    ($($operation:ident($($given:ident: $type:ty),*) -> $answer:ty, $request:ty: $made:expr, $send:expr;)+) => {
         /// The defects of a node. Operations without one pass through.
         #[derive(Clone, Default)]
         pub(crate) struct Wrong {
@@ -83,15 +85,6 @@ macro_rules! requests {
                 &self.place.node
             }
 
-            // These two meet the defects of `list` and `period`.
-            fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
-                Box::pin(async move { Ok(NamePage::new(self.ask(List).await?, None)) })
-            }
-
-            fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-                self.ask(request)
-            }
-
             fn abilities(&self) -> Abilities {
                 let mut abilities = self.place.node.abilities();
                 self.wrong.abilities.iter().for_each(|change| change(&mut abilities));
@@ -102,7 +95,7 @@ macro_rules! requests {
                 self.place.node.clock().filter(|_| !self.wrong.tells_no_time)
             }
 
-            $(fn $operation(self: Arc<Self>, $($given: $type)?) -> NodeFuture<$answer> {
+            $(fn $operation(self: Arc<Self>, $($given: $type),*) -> NodeFuture<$answer> {
                 self.ask($made)
             })+
         }
@@ -118,8 +111,10 @@ requests! {
     raise(it: RaiseRequest) -> Reply, RaiseRequest: it, |node, it| node.raise(it);
     release(it: ReleaseRequest) -> Released, ReleaseRequest: it, |node, it| node.release(it);
     revoke(it: RevokeRequest) -> Reply, RevokeRequest: it, |node, it| node.revoke(it);
-    period(it: PeriodRequest) -> Option<PeriodRecord>, PeriodRequest: it, |node, it| node.period(it);
-    list() -> Vec<LockName>, List: List, |node, _| node.list();
+    period(scope: PeriodScope, it: PeriodRequest) -> Option<PeriodRecord>, Period: Period(scope, it),
+        |node, it| node.period(it.0, it.1);
+    list_periods(scope: PeriodScope) -> NamePage, PeriodScope: scope, |node, scope| node.list_periods(scope);
+    list() -> NamePage, List: List, |node, _| node.list();
     inspect(name: LockName) -> Inspection, Look: Look(name), |node, look| node.inspect(look.0);
     watch(name: LockName) -> Watch, Wait: Wait(name), |node, wait| node.watch(wait.0);
     examine() -> Examination, Examine: Examine, |node, _| node.examine();

@@ -86,7 +86,7 @@ pub(super) fn queue_serves_in_order(fixture: &Fixture, name: &str) {
 fn serve_queue(fixture: &Fixture, name: &str, check: fn([FencingToken; 3])) {
     let locks = fixture.client();
     if !fixture.store.features.queues {
-        assert!(!locks.as_async().nodes().iter().any(|node| node.has_queue()));
+        assert!(!locks.as_async().nodes().iter().any(|node| node.abilities().has_queue));
         return;
     }
 

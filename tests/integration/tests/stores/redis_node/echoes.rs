@@ -17,7 +17,7 @@ fn errors_end_after_a_permission_is_restored() {
     // A listing uses SCAN, which needs an echo.
     let listing_causes_errors = || {
         say(&server, &["CONFIG", "RESETSTAT"]);
-        assert!(block_on(Arc::clone(&node).list()).unwrap().is_empty());
+        assert!(block_on(async { Arc::clone(&node).list().await?.into_all().await }).unwrap().is_empty());
         say(&server, &["INFO", "errorstats"]).contains("errorstat_")
     };
 

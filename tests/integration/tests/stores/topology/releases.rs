@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redlock::LocksBuilder;
-use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, wrapper};
+use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, wrapper};
 
 use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
@@ -139,13 +139,17 @@ impl wrapper::NodeWrapper for PromoteBeforeWrite {
         &self.0
     }
 
-    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn period(
+        self: Arc<Self>,
+        scope: PeriodScope,
+        request: PeriodRequest,
+    ) -> NodeFuture<Option<PeriodRecord>> {
         let Self(node, group) = &*self;
         if request.write.is_some() {
             group.server(1).promote().unwrap();
             await_replicas(group.server(0), 1);
         }
-        Arc::clone(node).period(request)
+        Arc::clone(node).period(scope, request)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use redlock::node::{Marker, MemoryStatus, Node, PeriodRequest, Stage};
+use redlock::node::{Marker, MemoryStatus, Node, PeriodRequest, PeriodScope, Stage};
 use redlock::{Instant, LockName};
 
 use super::Scene;
@@ -115,7 +115,9 @@ impl Scene {
 
     /// The version of the period record of a key on a node.
     pub(crate) fn period_version(&self, node: usize, key: &LockName) -> Option<u64> {
-        let record = Arc::clone(&self.nodes[node]).period(PeriodRequest::read(key.clone())).now_or_never()?;
+        let record = Arc::clone(&self.nodes[node])
+            .period(PeriodScope::OwnPrefix, PeriodRequest::read(key.clone()))
+            .now_or_never()?;
         Some(record.ok()??.version())
     }
 
@@ -123,8 +125,9 @@ impl Scene {
     /// stores.
     pub(crate) fn period_records(&self, list: &List) -> Vec<(LockName, u64)> {
         let nodes = self.resolver.nodes_of(list);
-        let pages =
-            nodes.iter().filter_map(|&node| Arc::clone(&self.nodes[node]).list_periods().now_or_never());
+        let pages = nodes.iter().filter_map(|&node| {
+            Arc::clone(&self.nodes[node]).list_periods(PeriodScope::OwnPrefix).now_or_never()
+        });
         let mut keys: Vec<_> = pages.flatten().flat_map(|page| page.names).collect();
         keys.sort();
         keys.dedup();

@@ -16,7 +16,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::readiness::Usage;
 use crate::env::Env;
 use crate::id::{Incarnation, Marker, MemoryStatus};
-use crate::node::{NamePage, Node, NodeFuture};
+use crate::node::{NamePage, Node, NodeFuture, PeriodScope};
 
 /// The timeout for listing the contents of nodes that look new.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,10 +103,10 @@ impl UsageRecord {
                 continue;
             }
 
-            if node.has_periods() {
-                searches.push(self.search(Arc::clone(node).list_period_keys()));
+            if node.abilities().has_periods {
+                searches.push(self.search(Arc::clone(node).list_periods(PeriodScope::AllPrefixes)));
             }
-            searches.push(self.search(Arc::clone(node).list_pages()));
+            searches.push(self.search(Arc::clone(node).list()));
         }
 
         let deadline = env.now().saturating_add(LIST_TIMEOUT);
