@@ -117,9 +117,9 @@ impl From<AcquireError> for CliError {
         }
 
         match error {
-            AcquireError::LostBeforeStart { .. } | AcquireError::Unavailable { .. } => {
-                Self::Unavailable(message)
-            }
+            AcquireError::LostBeforeStart { .. }
+            | AcquireError::Unavailable { .. }
+            | AcquireError::Overloaded { .. } => Self::Unavailable(message),
             AcquireError::InvalidName(_) | AcquireError::SharingUnsupported { .. } => Self::Usage(message),
             AcquireError::InvalidTtl(_)
             | AcquireError::TtlAboveMax { .. }

@@ -441,12 +441,17 @@ async fn unless_client_fails<T>(
 fn is_temporary(error: &CampaignError) -> bool {
     let CampaignError::Acquire(error) = error else { return false };
     let needs_operator = error.readiness().is_some_and(|readiness| readiness.needs_people());
-    matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }) && !needs_operator
+    matches!(
+        error,
+        AcquireError::Busy { .. } | AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. }
+    ) && !needs_operator
 }
 
 fn to_cli_error(error: CampaignError) -> CliError {
     match error {
-        CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max }) => CliError::delay_above_max(ttl, max),
+        CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max, .. }) => {
+            CliError::delay_above_max(ttl, max)
+        }
         CampaignError::Acquire(error) => error.into(),
         error => CliError::Misconfigured(error.to_string()),
     }

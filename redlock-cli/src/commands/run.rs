@@ -228,7 +228,7 @@ impl Args {
             },
             Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
             Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
-            Ok(Err(AcquireError::TtlAboveMax { ttl, max })) if self.takeover_delay.is_some() => {
+            Ok(Err(AcquireError::TtlAboveMax { ttl, max, .. })) if self.takeover_delay.is_some() => {
                 Err(CliError::delay_above_max(ttl, max))
             }
             Ok(Err(error)) => Err(error.into()),

@@ -64,7 +64,7 @@ fn dead_node_is_replaced_under_a_held_lock() {
     replace().exits(75).prints("nodeSet = 2");
     assert!(held.is_valid(), "a holder with the new list keeps its lock");
     eventually("clients with the old list are told", || {
-        matches!(old.lock("a").try_acquire(), Err(AcquireError::NodeSetChanged { ours: 0, theirs: 1.. }))
+        matches!(old.lock("a").try_acquire(), Err(AcquireError::NodeSetChanged { ours: 0, theirs: 1.., .. }))
     });
     let refused = client(&fleet, [0, 1, 2], 0).build_blocking();
     assert!(matches!(refused, Err(BuildError::NodeSetChanged { ours: 0, .. })), "{refused:?}");

@@ -589,7 +589,7 @@ impl LocksBuilder {
     }
 
     /// Limits how many acquisitions and queries may contact the nodes at a time, so that a test can
-    /// cause an [overload](crate::AcquireError::is_overloaded) with only a few tasks. The value is
+    /// cause an [overload](crate::AcquireError::Overloaded) with only a few tasks. The value is
     /// clamped between 1 and 2,048.
     pub fn max_rounds(mut self, rounds: usize) -> Self {
         self.settings.max_rounds = Some(rounds.clamp(1, 2_048));

@@ -48,16 +48,18 @@ const LATE_POLL_ADVICE: &str = "do not block its executor, and spawn a future th
 
 /// Explains that the caller's task was polled only after its wait limit had passed, so the votes
 /// are outdated.
+#[derive(Clone, Copy)]
 struct PolledLate(Duration);
 
 impl PolledLate {
-    fn of(nodes: &[NodeReport]) -> Option<Self> {
+    fn of(nodes: &[NodeReport], late_by: Option<Duration>) -> Option<Self> {
         // If a quorum granted the lock, the more precise explanation is `GRANT_READ_LATE`.
-        if is_true_of_quorum(nodes, has_granted) {
+        // Without votes, nothing is outdated.
+        if nodes.is_empty() || is_true_of_quorum(nodes, has_granted) {
             return None;
         }
 
-        nodes.first()?.polled_late_by.map(Self)
+        late_by.map(Self)
     }
 }
 
@@ -82,25 +84,16 @@ fn is_free_now(node: &NodeReport) -> bool {
 }
 
 /// Why the nodes did not grant, derived from their votes.
-struct UnavailableCause<'a>(&'a [NodeReport]);
+struct UnavailableCause<'a>(&'a [NodeReport], Option<PolledLate>);
 
 impl fmt::Display for UnavailableCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(nodes) = *self;
-        if let Some(late) = PolledLate::of(nodes) {
+        let Self(nodes, late) = *self;
+        if let Some(late) = late {
             return write!(f, "{late} ({LATE_POLL_ADVICE})");
         }
         if let Some(readiness) = readiness_of(nodes) {
             return write!(f, "{readiness}{}", QuarantineAdvice::of(&readiness));
-        }
-
-        // No node is at fault. If there are no votes at all, the call spent its whole wait limit
-        // waiting for capacity.
-        if nodes.is_empty() {
-            return f.write_str(
-                "this client is overloaded: its tasks request more locks than it can acquire in time; \
-                 request fewer at once, or wait longer",
-            );
         }
 
         if nodes.iter().any(NodeReport::is_silent) {
@@ -167,12 +160,12 @@ impl fmt::Display for Attempts {
 }
 
 /// Formats the reason why a lock was busy, including its holder if that is known.
-struct BusyCause<'a>(Option<&'a Holding>, &'a [NodeReport]);
+struct BusyCause<'a>(Option<&'a Holding>, &'a [NodeReport], Option<PolledLate>);
 
 impl fmt::Display for BusyCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(holding, nodes) = *self;
-        if let Some(late) = PolledLate::of(nodes) {
+        let Self(holding, nodes, late) = *self;
+        if let Some(late) = late {
             return late.fmt(f);
         }
 
@@ -206,22 +199,22 @@ fn has_refused(node: &NodeReport) -> bool {
 }
 
 /// Formats the details of a busy lock: the nodes' replies, or that this process held it itself.
-struct BusyDetails<'a>(&'a [NodeReport], Option<&'a Holding>);
+struct BusyDetails<'a>(&'a [NodeReport], Option<&'a Holding>, Option<PolledLate>);
 
 impl fmt::Display for BusyDetails<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self(nodes, _) if PolledLate::of(nodes).is_some() => f.write_str(LATE_POLL_ADVICE),
-            Self([], Some(holding)) if holding.is_own => f.write_str(
+            Self(_, _, Some(_)) => f.write_str(LATE_POLL_ADVICE),
+            Self([], Some(holding), _) if holding.is_own => f.write_str(
                 "this process held it throughout, in another task or in the caller itself \
                     (locks are not re-entrant)",
             ),
             // A holder that had to wait keeps its entry in the queue, so a "queued" refusal does
             // not prove that anybody else is waiting.
-            Self(nodes, Some(holding)) if holding.readers == 0 && !nodes.is_empty() => {
+            Self(nodes, Some(holding), _) if holding.readers == 0 && !nodes.is_empty() => {
                 write_behind_holder(f, nodes)
             }
-            Self(nodes, _) => Nodes(nodes).fmt(f),
+            Self(nodes, ..) => Nodes(nodes).fmt(f),
         }
     }
 }
@@ -289,6 +282,7 @@ impl fmt::Display for Holders<'_> {
 ///
 /// | error | exit code of `redlock run` | what has happened | what to do |
 /// |---|---|---|---|
+/// | `Overloaded` | 69 | The process requests more locks than it can acquire in time | Request fewer at once, or wait longer |
 /// | `InvalidPeriod` | 64 | The period is not 10 ms to 365 days | Correct the call |
 /// | `PeriodNotExclusive` | 64 | A shared lock has a period | Take the lock exclusively |
 /// | `PeriodUnsupported` | - | A custom node keeps no period records | Implement `Node::period`, or use a built-in store |
@@ -319,6 +313,7 @@ pub enum AcquireError {
          renew_at_most (run --max-time), or its frequency with once_per",
         ttl.saturating_sub(*max)
     )]
+    #[non_exhaustive]
     TtlAboveMax {
         /// The requested TTL plus the takeover delay.
         ttl: Duration,
@@ -332,6 +327,7 @@ pub enum AcquireError {
          (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration \
          (`redlock init --max-ttl`; in Rust: `.init()`, once)"
     )]
+    #[non_exhaustive]
     LeastTimeAboveMax {
         /// The requested value.
         time: Duration,
@@ -344,6 +340,7 @@ pub enum AcquireError {
         "a lock cannot outlast its holder on {node}, so it cannot have a minimum hold time; use another \
          kind of store"
     )]
+    #[non_exhaustive]
     EndsWithHolder {
         /// The address of the node.
         node: Arc<str>,
@@ -353,6 +350,7 @@ pub enum AcquireError {
         "{node} does not support shared locks; use only Redis, Valkey or memory nodes, or take the lock \
          exclusively"
     )]
+    #[non_exhaustive]
     SharingUnsupported {
         /// The address of the node.
         node: Arc<str>,
@@ -360,6 +358,7 @@ pub enum AcquireError {
     /// A semaphore must have at least one permit, and at most
     /// [`Semaphore::MAX_PERMITS`](crate::Semaphore::MAX_PERMITS).
     #[error("a semaphore cannot have {permits} permits; the number must be from 1 to {}", slot::MAX_PERMITS)]
+    #[non_exhaustive]
     InvalidPermits {
         /// The requested value.
         permits: u32,
@@ -368,9 +367,10 @@ pub enum AcquireError {
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {} ({})",
         Attempts(*attempts),
-        BusyCause(holder.as_deref(), nodes),
-        BusyDetails(nodes, holder.as_deref())
+        BusyCause(holder.as_deref(), nodes, PolledLate::of(nodes, *polled_late_by)),
+        BusyDetails(nodes, holder.as_deref(), PolledLate::of(nodes, *polled_late_by))
     )]
+    #[non_exhaustive]
     Busy {
         /// The lock.
         name: LockName,
@@ -385,6 +385,9 @@ pub enum AcquireError {
         /// no time to reply. Empty if the call never contacted the nodes, because other callers in
         /// this process were ahead of it or held the lock the whole time.
         nodes: Vec<NodeReport>,
+        /// How long after its wait limit the call was polled, if the replies in `nodes` were
+        /// outdated by then.
+        polled_late_by: Option<Duration>,
     },
     /// Other callers held the permits of a semaphore, or were first in its queue, until the wait
     /// limit or the last retry.
@@ -394,6 +397,7 @@ pub enum AcquireError {
         TakenPermits { permits: *permits, holders: holders.len() },
         Holders(holders)
     )]
+    #[non_exhaustive]
     NoPermit {
         /// The semaphore.
         name: LockName,
@@ -409,9 +413,13 @@ pub enum AcquireError {
     /// Too few nodes replied or are allowed to grant, so it is not known whether the lock is free.
     /// [`AcquireError::readiness`] says which nodes are the problem, and until when.
     ///
-    /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the
-    /// wait limit left the nodes too little time to grant a free lock.
-    #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), UnavailableCause(nodes))]
+    /// This is also returned if the wait limit left the nodes too little time to grant a free lock.
+    #[error(
+        "{name} was not acquired in {waited:.1?} and {}: {}",
+        Attempts(*attempts),
+        UnavailableCause(nodes, PolledLate::of(nodes, *polled_late_by))
+    )]
+    #[non_exhaustive]
     Unavailable {
         /// The lock.
         name: LockName,
@@ -420,12 +428,36 @@ pub enum AcquireError {
         /// How many rounds it made.
         attempts: u32,
         /// The nodes' replies in the last round, or in the one before it if the wait limit left
-        /// them no time to reply. Empty if the client is overloaded.
+        /// them no time to reply.
         nodes: Vec<NodeReport>,
+        /// How long after its wait limit the call was polled, if the replies in `nodes` were
+        /// outdated by then.
+        polled_late_by: Option<Duration>,
+    },
+    /// This process requested more locks than it could acquire in time, so the call timed out while
+    /// waiting for its turn to contact the nodes. No node is at fault.
+    ///
+    /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer.
+    /// `retries(n)` waits that long for each attempt. Queries wait without a limit. Identical calls
+    /// to `look`, `leader` or `readiness` share requests, as do the observers of an election.
+    #[error(
+        "{name} was not acquired in {waited:.1?} and {}: this client is overloaded: its tasks request more \
+         locks than it can acquire in time; request fewer at once, or wait longer",
+        Attempts(*attempts)
+    )]
+    #[non_exhaustive]
+    Overloaded {
+        /// The lock.
+        name: LockName,
+        /// How long this call waited.
+        waited: Duration,
+        /// How many rounds it made.
+        attempts: u32,
     },
     /// The node set was changed, and this client still has the earlier list. It can no longer
     /// acquire locks, and those that it holds are lost when their validity ends.
     #[error("{}", OutdatedNodeSet { ours: *ours, theirs: *theirs })]
+    #[non_exhaustive]
     NodeSetChanged {
         /// The number of this client's node set.
         ours: u64,
@@ -452,6 +484,7 @@ pub enum AcquireError {
         "{name} is given twice for the same nodes; leave one out and use its guard for both, or acquire them in \
          separate calls if their prefixes differ"
     )]
+    #[non_exhaustive]
     DuplicateName {
         /// The lock.
         name: LockName,
@@ -465,6 +498,7 @@ pub enum AcquireError {
     NotDue(Box<Period>),
     /// The period of [`Lock::once_per`](crate::Lock::once_per) is out of range.
     #[error("a period of {period:?} is out of range; it must be between 10ms and 365 days")]
+    #[non_exhaustive]
     InvalidPeriod {
         /// The requested period.
         period: Duration,
@@ -478,6 +512,7 @@ pub enum AcquireError {
         "{node} cannot store period records; use Redis, Valkey, memcached, etcd, ZooKeeper, a directory or \
          memory"
     )]
+    #[non_exhaustive]
     PeriodUnsupported {
         /// The address of the node.
         node: Arc<str>,
@@ -485,6 +520,7 @@ pub enum AcquireError {
     /// The lock was granted, but lost before its [period](crate::Lock::once_per) was started or
     /// reset.
     #[error("{name} was lost before its period was recorded: {reason}; try again, or use a longer TTL")]
+    #[non_exhaustive]
     LostBeforeStart {
         /// The lock.
         name: LockName,
@@ -496,6 +532,16 @@ pub enum AcquireError {
 debug_as_message!(AcquireError);
 
 impl AcquireError {
+    /// The error for a call whose last round failed, and that was polled in time.
+    pub(crate) fn unavailable(
+        name: LockName,
+        waited: Duration,
+        attempts: u32,
+        nodes: Vec<NodeReport>,
+    ) -> Self {
+        Self::Unavailable { name, waited, attempts, nodes, polled_late_by: None }
+    }
+
     /// For [`AcquireError::Unavailable`]: which nodes prevented the lock, why, and until when.
     pub fn readiness(&self) -> Option<Readiness> {
         match self {

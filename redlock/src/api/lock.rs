@@ -492,7 +492,8 @@ impl Lock {
     ///
     /// # Errors
     /// With a limit: [`AcquireError::Busy`] or [`AcquireError::Unavailable`] when it is reached,
-    /// with the last reply of each node.
+    /// with the last reply of each node. [`AcquireError::Overloaded`] if this process had no
+    /// capacity for the call until then.
     ///
     /// At once:
     /// * [`AcquireError::Unavailable`] if waiting does not help
@@ -541,7 +542,7 @@ impl Lock {
     ///   [node timeouts](crate::LocksBuilder::node_timeout) to tell a held lock from a split vote.
     /// * When the call first finds too few nodes connected, it waits up to 2 s for them, because
     ///   they may be restarting.
-    /// * If the client is [overloaded](AcquireError::is_overloaded), the call waits for its turn to
+    /// * If the client is [overloaded](AcquireError::Overloaded), the call waits for its turn to
     ///   contact the nodes, for up to one second, or two node timeouts if that is longer.
     ///
     /// [`wait_at_most`](Lock::wait_at_most) and [`retries`](Lock::retries) have no effect.
@@ -550,6 +551,7 @@ impl Lock {
     ///
     /// # Errors
     /// * [`AcquireError::Unavailable`] if too few nodes replied to decide.
+    /// * [`AcquireError::Overloaded`] if the call's turn did not come in time.
     /// * Otherwise as [`acquire`](Lock::acquire), but never [`AcquireError::Busy`].
     #[doc(alias = "try_lock")]
     #[inline(never)]
@@ -572,7 +574,7 @@ impl Lock {
                     Err(ExtendError::Released) => return Err(AcquireError::ShutDown),
                     Err(ExtendError::Failed { name, nodes }) => {
                         let waited = lock.since(started);
-                        return Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes });
+                        return Err(AcquireError::unavailable(name, waited, 1, nodes));
                     }
                 }
             }

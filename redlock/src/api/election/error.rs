@@ -100,7 +100,10 @@ impl CampaignError {
         matches!(
             self,
             Self::Acquire(
-                AcquireError::Busy { .. } | AcquireError::Unavailable { .. } | AcquireError::Random(_)
+                AcquireError::Busy { .. }
+                    | AcquireError::Unavailable { .. }
+                    | AcquireError::Overloaded { .. }
+                    | AcquireError::Random(_)
             )
         )
     }

@@ -18,24 +18,21 @@ impl AcquireError {
     }
 
     /// Whether too few nodes reply or are allowed to grant, regardless of who holds the lock. This
-    /// is true for [`AcquireError::Unavailable`] and [`AcquireError::LostBeforeStart`].
+    /// is true for [`AcquireError::Unavailable`] and [`AcquireError::LostBeforeStart`], and also
+    /// for [`AcquireError::Overloaded`].
     ///
     /// If an error is neither unavailable nor [busy](AcquireError::is_busy), the program or its
     /// settings usually must be changed. Some errors, such as [`AcquireError::ShutDown`], need a
     /// new process instead.
     pub fn is_unavailable(&self) -> bool {
-        matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
+        matches!(self, Self::Unavailable { .. } | Self::Overloaded { .. } | Self::LostBeforeStart { .. })
     }
 
-    /// Whether this process requested more locks than it could acquire in time, so that the call
-    /// timed out while waiting for its turn to contact the nodes. No node is at fault. Such an
-    /// error is also [unavailable](AcquireError::is_unavailable).
-    ///
-    /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer.
-    /// `retries(n)` waits that long for each attempt. Queries wait without a limit. Identical calls
-    /// to `look`, `leader` or `readiness` share requests, as do the observers of an election.
+    /// Whether this process requested more locks than it could acquire in time:
+    /// [`AcquireError::Overloaded`]. Such an error is also
+    /// [unavailable](AcquireError::is_unavailable).
     pub fn is_overloaded(&self) -> bool {
-        matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
+        matches!(self, Self::Overloaded { .. })
     }
 
     /// An estimate of how long the cause of this error will last. `None` if that is not known, or
@@ -70,7 +67,7 @@ impl AcquireError {
     pub fn public_text(&self) -> &'static str {
         match self {
             Self::Busy { .. } | Self::NoPermit { .. } => "the lock is busy",
-            Self::Unavailable { .. } => "locks are not available at the moment",
+            Self::Unavailable { .. } | Self::Overloaded { .. } => "locks are not available at the moment",
             Self::NotDue(_) => "the job is not due yet",
             Self::LostBeforeStart { .. } => "the lock was lost before the job could start",
             Self::InvalidPeriod { .. } | Self::PeriodNotExclusive | Self::PeriodUnsupported { .. } => {
@@ -92,15 +89,16 @@ impl AcquireError {
         }
     }
 
-    /// The name of the lock, for [`AcquireError::Busy`], [`AcquireError::NoPermit`] and
-    /// [`AcquireError::Unavailable`].
+    /// The name of the lock, for [`AcquireError::Busy`], [`AcquireError::NoPermit`],
+    /// [`AcquireError::Unavailable`] and [`AcquireError::Overloaded`].
     pub fn name(&self) -> Option<&LockName> {
         match self {
             Self::NotDue(period) => Some(&period.name),
             Self::LostBeforeStart { name, .. }
             | Self::Busy { name, .. }
             | Self::NoPermit { name, .. }
-            | Self::Unavailable { name, .. } => Some(name),
+            | Self::Unavailable { name, .. }
+            | Self::Overloaded { name, .. } => Some(name),
             _ => None,
         }
     }

@@ -12,16 +12,7 @@ const fn secs(seconds: u64) -> Duration {
 fn nodes(votes: [NodeVote; 3]) -> Vec<NodeReport> {
     let report = |(index, vote)| {
         let (node, quorum) = (format!("10.0.0.{index}").into(), Quorum::majority(3).unwrap());
-        NodeReport {
-            node,
-            vote,
-            quorum,
-            quarantine: None,
-            snapshot: None,
-            is_release: false,
-            free_in: None,
-            polled_late_by: None,
-        }
+        NodeReport { node, vote, quorum, quarantine: None, snapshot: None, is_release: false, free_in: None }
     };
     votes.into_iter().enumerate().map(report).collect()
 }
@@ -51,18 +42,24 @@ fn busy(left: [Option<u64>; 3], holder: Option<Option<u64>>) -> AcquireError {
         attempts: 3,
         holder: holder.map(holding).map(Box::new),
         nodes: nodes(left.map(|left| refused(RefusalReason::Held, left))),
+        polled_late_by: None,
     }
 }
 
 fn unavailable(votes: [NodeVote; 3]) -> AcquireError {
     let name = LockName::new("account:9").unwrap();
-    AcquireError::Unavailable { name, waited: secs(1), attempts: 3, nodes: nodes(votes) }
+    AcquireError::unavailable(name, secs(1), 3, nodes(votes))
+}
+
+fn overloaded() -> AcquireError {
+    AcquireError::Overloaded { name: LockName::new("account:9").unwrap(), waited: secs(1), attempts: 0 }
 }
 
 fn all() -> Vec<AcquireError> {
     vec![
         busy([Some(3); 3], Some(Some(2))),
         unavailable([NodeVote::Granted, failed(NodeErrorKind::Timeout), failed(NodeErrorKind::Unreachable)]),
+        overloaded(),
         InvalidName::Empty.into(),
         InvalidTtl { ttl: Duration::ZERO }.into(),
         AcquireError::TtlAboveMax { ttl: secs(45), max: secs(30) },
@@ -87,9 +84,20 @@ fn error_distinguishes_busy_from_unavailable() {
     let mut kinds = all().into_iter().map(kinds);
     assert_eq!(kinds.next(), Some((true, false)));
     assert_eq!(kinds.next(), Some((false, true)));
+    assert_eq!(kinds.next(), Some((false, true)), "an overload counts as unavailable");
     assert!(kinds.all(|kind| kind == (false, false)));
     let lost = RunError::Lost(LostReason::Expired);
     assert!(!lost.is_busy() && !lost.is_unavailable());
+}
+
+#[test]
+fn overload_names_its_lock_and_blames_no_node() {
+    let error = overloaded();
+    assert!(error.is_overloaded() && error.readiness().is_none());
+    assert_eq!(error.name(), Some(&LockName::new("account:9").unwrap()));
+    assert_eq!(error.public_text(), "locks are not available at the moment");
+    assert!(error.to_string().contains("in 1.0s and 0 attempts: this client is overloaded"), "{error}");
+    assert_eq!(all().iter().filter(|error| error.is_overloaded()).count(), 1);
 }
 
 #[test]
@@ -154,7 +162,7 @@ fn source_chain_has_the_cause_without_repetition() {
 
 #[test]
 fn message_names_lock_and_failure_without_its_source() {
-    let [busy, unavailable, name, ..] = &all()[..] else { panic!() };
+    let [busy, unavailable, _, name, ..] = &all()[..] else { panic!() };
     let shown = |error: &AcquireError| RunError::from(error.clone()).to_string();
     assert_eq!(shown(busy), "the work under account:9 did not run: the lock is busy");
     assert_eq!(

@@ -51,21 +51,21 @@ impl Rivals {
     /// Turns a timeout into a "busy" error for the recorded lock, if there is one, because waiting
     /// for that lock used up the time. Errors for an outage or an overload are returned unchanged.
     pub(super) fn explain(&self, error: AcquireError) -> AcquireError {
-        let AcquireError::Unavailable { waited, ref nodes, .. } = error else { return error };
-        let late_by = nodes.first().and_then(|node| node.polled_late_by);
-        if error.is_overloaded() || !ran_out_of_time(&error) {
+        let AcquireError::Unavailable { waited, polled_late_by, .. } = error else { return error };
+        if !ran_out_of_time(&error) {
             return error;
         }
 
         // Clone the record instead of taking it, because several locks can time out together.
         let Some(ContendedLock { name, attempts, nodes }) = lock(&self.0).clone() else { return error };
-        AcquireError::Busy { name, waited, attempts, holder: None, nodes: outdated(nodes, late_by) }
+        AcquireError::Busy { name, waited, attempts, holder: None, nodes, polled_late_by }
     }
 }
 
 /// Whether an acquisition simply timed out: it did not see a rival, and no node is at fault.
 pub(super) fn ran_out_of_time(error: &AcquireError) -> bool {
-    matches!(error, AcquireError::Unavailable { .. }) && error.readiness().is_none()
+    matches!(error, AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. })
+        && error.readiness().is_none()
 }
 
 /// Builds the error for a failed acquisition, and ends its tracing span. May query the nodes to
@@ -92,7 +92,7 @@ pub(super) fn explain<'a>(
 fn outcome_of(error: &AcquireError) -> Outcome {
     match error {
         AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
-        _ if error.is_overloaded() => Outcome::Overloaded,
+        AcquireError::Overloaded { .. } => Outcome::Overloaded,
         // Count this as busy, so that a wait limit that is too short for a reply does not trigger
         // an outage alert.
         _ if ran_out_of_time(error) => Outcome::Busy,
@@ -106,8 +106,8 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
     acquisition.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable)
 }
 
-/// Builds the error for an overloaded client. The error lists the nodes only if their outage caused
-/// the backlog.
+/// Builds the error for an overloaded client. If an outage of the nodes caused the backlog, the
+/// error reports that outage instead.
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let waited = acquisition.waited();
     let attempts = acquisition.attempts();
@@ -119,14 +119,13 @@ async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let halfway = started.saturating_add(waited / 2);
     driver.dispatcher.await_replies(halfway, acquisition.diagnosis_deadline()).await;
 
-    // An empty list marks the error as an overload.
-    let mut nodes = complete_votes(driver, &[], None, started);
-    if readiness_of(&nodes).is_none() {
-        nodes.clear();
+    let name = acquisition.request.key.name.clone();
+    let nodes = complete_votes(driver, &[], None, started);
+    if readiness_of(&nodes).is_some() {
+        return AcquireError::unavailable(name, waited, attempts, nodes);
     }
 
-    let name = acquisition.request.key.name.clone();
-    AcquireError::Unavailable { name, waited, attempts, nodes }
+    AcquireError::Overloaded { name, waited, attempts }
 }
 
 /// Builds the error for a call that gave up: "busy" if rivals kept it out, and "unavailable"
@@ -140,12 +139,13 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
 
     let mut nodes = match acquisition.failure.take() {
         Some(failure) if is_outage && !ended_too_early(&failure) => {
-            let nodes = if is_outage_outdated(acquisition, late_by).await {
-                outdated(failure.nodes, late_by)
-            } else {
-                with_earlier_use(acquisition, failure.nodes).await
-            };
-            return AcquireError::Unavailable { name, waited, attempts, nodes };
+            if is_outage_outdated(acquisition, late_by).await {
+                let nodes = failure.nodes;
+                return AcquireError::Unavailable { name, waited, attempts, nodes, polled_late_by: late_by };
+            }
+
+            let nodes = with_earlier_use(acquisition, failure.nodes).await;
+            return AcquireError::unavailable(name, waited, attempts, nodes);
         }
         Some(failure) => failure.nodes,
         None => Vec::new(),
@@ -166,8 +166,8 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     if (is_unproven || is_alone) && view.and_then(|slot| other_holder(acquisition, slot)).is_none() {
         let nodes = complete_votes(&acquisition.client.driver, &nodes, view, started.saturating_add(waited));
         if is_alone || readiness_of(&nodes).is_some() {
-            let nodes = if view.is_some_and(shows_quorum) { outdated(nodes, late_by) } else { nodes };
-            return AcquireError::Unavailable { name, waited, attempts, nodes };
+            let polled_late_by = if view.is_some_and(shows_quorum) { late_by } else { None };
+            return AcquireError::Unavailable { name, waited, attempts, nodes, polled_late_by };
         }
     }
 
@@ -183,10 +183,8 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     if let Some(slot) = view {
         add_expiries(&mut nodes, acquisition, slot);
     }
-    if holder.is_none() {
-        nodes = outdated(nodes, late_by);
-    }
-    AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
+    let polled_late_by = if holder.is_none() { late_by } else { None };
+    AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes, polled_late_by }
 }
 
 /// How late the call noticed that its wait limit had passed. `None` if the delay is too short to
@@ -203,15 +201,6 @@ fn delay_after_limit(acquisition: &Acquisition<'_>) -> Option<Duration> {
     let tolerance = (limit / 10).clamp(timeout / 10, timeout).max(MIN_REPORTED_DELAY);
 
     (delay > tolerance).then_some(delay)
-}
-
-/// Marks the votes as outdated if the call was polled late, so that the error does not present them
-/// as the cause.
-fn outdated(mut nodes: Vec<NodeReport>, late_by: Option<Duration>) -> Vec<NodeReport> {
-    for node in &mut nodes {
-        node.polled_late_by = late_by;
-    }
-    nodes
 }
 
 /// For a call that was polled late, checks whether the outage that it saw has ended since.

@@ -130,7 +130,7 @@ impl Lock {
         match failure {
             PeriodFailure::NotDue(period) => AcquireError::NotDue(period),
             PeriodFailure::NoQuorum(NoQuorum { name, attempts, nodes }) => {
-                AcquireError::Unavailable { name, waited: self.since(started), attempts, nodes }
+                AcquireError::unavailable(name, self.since(started), attempts, nodes)
             }
             PeriodFailure::Lost(name, reason) => AcquireError::LostBeforeStart { name, reason },
             PeriodFailure::ShutDown => AcquireError::ShutDown,

@@ -271,7 +271,7 @@ async fn restart_or_repeat(
     match LockGuard::restart_times(&guards).await {
         Ok(()) => Ok(Some(guards)),
         Err(ExtendError::Failed { name, nodes }) if is_limited => {
-            Err(AcquireError::Unavailable { name, waited: locks[0].since(began), attempts, nodes })
+            Err(AcquireError::unavailable(name, locks[0].since(began), attempts, nodes))
         }
         // Start over if a lock was lost, or if the extension failed and the call has no limit.
         Err(_) => Ok(None),

@@ -81,7 +81,7 @@ impl Lock {
             Ok(guard) => Ok(Some(guard)),
             Err(ExtendError::Failed { nodes, .. }) if is_limited => {
                 let waited = self.since(started);
-                Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
+                Err(AcquireError::unavailable(name.clone(), waited, attempts, nodes))
             }
             // Start over if a lock was lost, or if the extension failed and the call has no limit.
             Err(_) => Ok(None),
@@ -109,7 +109,7 @@ impl Lock {
                 Ok(guard) => Ok(Some(guard)),
                 Err(ExtendError::Failed { nodes, .. }) => {
                     let waited = self.since(started);
-                    Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes })
+                    Err(AcquireError::unavailable(name, waited, 1, nodes))
                 }
                 // One of the two locks has ended in the meantime.
                 Err(_) => Ok(None),

@@ -283,7 +283,6 @@ impl Driver {
                 snapshot: snapshot.clone(),
                 is_release: false,
                 free_in: None,
-                polled_late_by: None,
             });
         }
         reports

@@ -27,9 +27,6 @@ pub struct NodeReport {
     pub(crate) is_release: bool,
     /// The time until the lock is free on this node, if an inspection after the round has shown it.
     pub(crate) free_in: Option<Duration>,
-    /// How long after its wait limit the call was polled, if this vote no longer explains its
-    /// failure.
-    pub(crate) polled_late_by: Option<Duration>,
 }
 
 /// The vote of a node, with its reason.
@@ -194,7 +191,6 @@ fn a_node_that_has_not_replied_does_not_count_as_granting() {
                 snapshot: None,
                 is_release: false,
                 free_in: None,
-                polled_late_by: None,
             }
         });
 

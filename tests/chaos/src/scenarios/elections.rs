@@ -142,7 +142,9 @@ fn leader_kept(fixture: &Fixture) -> Result {
     // The wait outlasts a term that is not renewed.
     let impatient = other.election(NAME).wait_at_most(fixture.ttl() * 3 / 2);
     match block_on(impatient.campaign()) {
-        Err(CampaignError::Acquire(AcquireError::Busy { .. } | AcquireError::Unavailable { .. })) => {}
+        Err(CampaignError::Acquire(
+            AcquireError::Busy { .. } | AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. },
+        )) => {}
         Ok(_) => return bad("the leader has changed"),
         Err(error) => return Err(error.into()),
     }

@@ -112,7 +112,7 @@ fn majority_down(fixture: &Fixture) -> Result {
     let lock = locks.lock(NAME);
     let attempt = run_with_timeout(fixture, move || block_on(lock.try_acquire()))?;
     match attempt {
-        Some(Err(AcquireError::Unavailable { .. })) => {}
+        Some(Err(AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. })) => {}
         Some(result) => return bad(format!("without a majority a client is told {result:?}")),
         None => return bad("without a majority a client waits for ever"),
     }

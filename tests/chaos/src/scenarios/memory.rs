@@ -226,7 +226,7 @@ fn full_memory(fixture: &Fixture) -> Result {
 
     fixture.act_on(0..2, Action::Fill)?;
     let attempt = block_on(locks.lock(NAME).try_acquire());
-    if !matches!(attempt, Err(AcquireError::Unavailable { .. })) {
+    if !matches!(attempt, Err(AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. })) {
         return bad(format!("where a majority takes no writes a client is told {attempt:?}"));
     }
 

@@ -81,7 +81,6 @@ fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
         snapshot: None,
         is_release: false,
         free_in: None,
-        polled_late_by: None,
     };
     assert!(matches!(view.nodes[0].vote_after(&round), NodeVote::Failed(_)));
     view.nodes[0].is_awaited = false;

@@ -50,7 +50,7 @@ fn longest_duration(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use redlock::{AcquireError, BuildError};
+    use redlock::{BuildError, Locks};
 
     use super::*;
     use crate::chaos::options::tests::parse;
@@ -60,7 +60,8 @@ mod tests {
         let ttl = Duration::from_secs(10);
         let max = Duration::from_secs(2);
         let build = BuildError::TtlAboveMax { ttl, max };
-        let acquire = AcquireError::TtlAboveMax { ttl, max };
+        let locks = Locks::builder().memory().ttl(max).max_ttl(max).build_blocking().unwrap();
+        let acquire = locks.lock("a").ttl(ttl).acquire().unwrap_err();
 
         for output in [build.to_string(), format!("{build:?}"), acquire.to_string(), format!("{acquire:?}")] {
             assert!(for_output(&output, &parse(&[])).unwrap().contains("add --ttl 10s"));

@@ -141,7 +141,7 @@ fn ttl_out_of_range_is_refused_by_builder_and_lock() {
     let (above, max) = (Duration::from_millis(30_001), Duration::from_secs(30));
     let error = block_on(locks.lock("a").ttl(above).acquire()).unwrap_err();
     assert!(
-        matches!(error, AcquireError::TtlAboveMax { ttl, max: limit } if ttl == above && limit == max),
+        matches!(error, AcquireError::TtlAboveMax { ttl, max: limit, .. } if ttl == above && limit == max),
         "{error}"
     );
     let error = refused(builder(&fleet).ttl(above).max_ttl(max));

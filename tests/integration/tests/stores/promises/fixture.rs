@@ -109,7 +109,15 @@ impl Fixture {
         // The first tier has no time for the end of a session.
         if self.tier == Tier::First && time_until(latest) > LIMIT {
             let error = lock.wait_at_most(time_until(earliest)).acquire().unwrap_err();
-            assert!(matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }), "{error}");
+            assert!(
+                matches!(
+                    error,
+                    AcquireError::Busy { .. }
+                        | AcquireError::Unavailable { .. }
+                        | AcquireError::Overloaded { .. }
+                ),
+                "{error}"
+            );
             return;
         }
 

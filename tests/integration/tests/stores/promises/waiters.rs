@@ -113,7 +113,15 @@ pub(super) fn cancelled_waiter_is_passed(fixture: &Fixture, name: &str) {
         let first = scope.spawn(|| lock.acquire().unwrap_err());
         assert_next_holder_within(fixture, name, guard, WAITER_DELAY, || {
             let error = first.join().unwrap();
-            assert!(matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }), "{error}");
+            assert!(
+                matches!(
+                    error,
+                    AcquireError::Busy { .. }
+                        | AcquireError::Unavailable { .. }
+                        | AcquireError::Overloaded { .. }
+                ),
+                "{error}"
+            );
         });
     });
 }

@@ -352,7 +352,9 @@ impl Process {
                 CallResult::Rejected(error.to_string())
             }
             AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => CallResult::Busy,
-            AcquireError::Unavailable { .. } => CallResult::Unavailable(error.to_string()),
+            AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. } => {
+                CallResult::Unavailable(error.to_string())
+            }
             AcquireError::NotDue(period) => CallResult::NotDue(period.name.clone()),
             AcquireError::LostBeforeStart { .. } => CallResult::Busy,
             AcquireError::ShutDown => CallResult::Closed,

@@ -77,7 +77,7 @@ fn failed_acquire_releases_the_other_locks() {
     assert!(matches!(world.sim.block_on(wrong), Err(AcquireError::InvalidName(_))));
     let error =
         world.sim.block_on(Lock::acquire_each(["d", "a", "d"].map(|name| locks.lock(name)))).unwrap_err();
-    assert!(matches!(&error, AcquireError::DuplicateName { name } if name.as_bytes() == b"d"), "{error}");
+    assert!(matches!(&error, AcquireError::DuplicateName { name, .. } if name.as_bytes() == b"d"), "{error}");
     world.sim.advance(MS);
     assert_eq!(["a", "b", "c", "d"].map(|name| world.holders(name)), [0, 3, 0, 0]);
 }
