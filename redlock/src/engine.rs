@@ -1,10 +1,10 @@
 //! Runs the protocol on the nodes.
 //!
 //! The pure state machines of `protocol` make the decisions. The engine gives them the time and the
-//! replies, and carries out their actions. It locks a machine, steps it and unlocks it. Only then
-//! does it send requests and wake tasks. It reaches stores through the trait `Node`, and clocks,
-//! timers and tasks through `Env`. `docs/architecture.md` has a diagram, and the file for each
-//! common change. [`acquire`] lists the steps of the algorithm. [`protocol`](crate::protocol)
+//! replies, and carries out their actions. It locks a machine, passes it an event and unlocks it.
+//! Only then does it send requests and wake tasks. It reaches stores through the trait `Node`, and
+//! clocks, timers and tasks through `Env`. `docs/architecture.md` has a diagram, and the file for
+//! each common change. [`acquire`] lists the steps of the algorithm. [`protocol`](crate::protocol)
 //! defines the terms.
 //!
 //! # Layers

@@ -27,7 +27,7 @@ pub(crate) use waiting::flow::{
     Budget, Departures, Envelope, Flow, Link, MIN_WAITERS_TO_SHED, RequestEnd, RequestKind, Sent,
 };
 pub(crate) use waiting::readers::ReaderWindow;
-pub(crate) use waiting::waiter::{FailedRound, NodeTurn, SlotState, Step, Turn, WaitPolicy, Waiter};
+pub(crate) use waiting::waiter::{Action, FailedRound, NodeTurn, SlotState, Turn, WaitPolicy, Waiter};
 pub(crate) use waiting::{own_slots, spare, yielding};
 
 #[cfg(test)]

@@ -322,7 +322,7 @@ impl Args {
             _ => {}
         }
 
-        let next = self.next_step(&outcome, &resigned, reporter.is_stalled());
+        let next = self.next_action(&outcome, &resigned, reporter.is_stalled());
         let could_win_again = !locks.has_wait_queue() && leadership.kept_until().is_some();
         if next.is_break() && outcome.is_broken() && could_win_again {
             // A liveness probe would end the wait of a process that reports a failed check.
@@ -375,7 +375,7 @@ impl Args {
     }
 
     /// Whether to campaign again after the command has ended.
-    fn next_step(
+    fn next_action(
         &self,
         outcome: &Outcome,
         resigned: &Result<(), ReleaseError>,

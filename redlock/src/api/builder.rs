@@ -392,10 +392,10 @@ impl LocksBuilder {
     /// and never more than the TTL.
     ///
     /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of
-    /// node needs several [steps](crate::node::Abilities::steps) for a request, the default is
-    /// multiplied by the largest number of steps, up to a quarter of the TTL.
+    /// node needs several [round trips](crate::node::Abilities::round_trips) for a request, the
+    /// default is multiplied by the largest number of round trips, up to a quarter of the TTL.
     ///
-    /// The number of steps is 3 for memcached, and 4 for etcd and ZooKeeper.
+    /// The number of round trips is 3 for memcached, and 4 for etcd and ZooKeeper.
     ///
     /// If you set this timeout, a connection that stays silent for that long (at least 1 s) is
     /// replaced. A server that is merely slow is given more time.

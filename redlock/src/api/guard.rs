@@ -198,7 +198,7 @@ impl Held {
     /// validity is unchanged.
     pub(crate) fn stall(&self) {
         for hold in &self.holds {
-            hold.lease.step(Event::Stall);
+            hold.lease.handle(Event::Stall);
         }
     }
 
@@ -211,7 +211,7 @@ impl Held {
         self.work_ended().await;
 
         for hold in self.holds.iter().filter(|hold| hold.state().held().is_ok()) {
-            hold.lease.step(Event::Lose(reason));
+            hold.lease.handle(Event::Lose(reason));
         }
     }
 
@@ -394,7 +394,7 @@ impl LockGuard {
     /// Until then, a drop or a shutdown releases a lock regardless of its minimum hold time.
     pub(crate) fn deliver(guards: &[Self]) -> Result<(), AcquireError> {
         for hold in guards.iter().flat_map(Self::holds) {
-            let outcome = hold.lease.step(Event::Deliver);
+            let outcome = hold.lease.handle(Event::Deliver);
             if outcome != Outcome::Done {
                 // The caller gets all of the locks, or none.
                 Self::abandon(guards);
@@ -599,7 +599,7 @@ impl LockGuard {
             if let Ownership::Owned(guard) = ownership
                 && !guard.lease().is_forked()
             {
-                guard.lease().step(event);
+                guard.lease().handle(event);
             }
         }
     }

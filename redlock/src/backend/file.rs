@@ -137,7 +137,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(5);
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of one attempt on a file.
-enum Step<T> {
+enum Attempt<T> {
     /// The request has ended with this value.
     Done(T),
     /// The attempt must be retried, because another process has locked the file or changed it in
@@ -182,26 +182,26 @@ impl FileNode {
         Key::new(&self.prefix, name.as_bytes())
     }
 
-    /// Retries `step` on the file of `key` until it is done or the deadline has passed. Once
+    /// Retries `attempt` on the file of `key` until it is done or the deadline has passed. Once
     /// started, the work continues even if this future is no longer polled, because later requests
     /// are waiting for its mutex in `turns`.
     async fn perform<T: Send + 'static>(
         self: &Arc<Self>,
         key: Key,
         deadline: Option<Instant>,
-        step: impl Fn(&Self, &OpenDirectory, &Key) -> Result<Step<T>> + Send + Sync + 'static,
+        attempt: impl Fn(&Self, &OpenDirectory, &Key) -> Result<Attempt<T>> + Send + Sync + 'static,
     ) -> Result<T, NodeError> {
         let node = Arc::clone(self);
-        let done = carried(&*self.env, async move { node.take_turn(&key, deadline, step).await });
+        let done = carried(&*self.env, async move { node.take_turn(&key, deadline, attempt).await });
         done.await.unwrap_or_else(|| Err(open::ended().to_error(&self.address)))
     }
 
-    /// Locks the key's mutex in `turns`, and then retries `step` until it is done.
+    /// Locks the key's mutex in `turns`, and then retries `attempt` until it is done.
     async fn take_turn<T>(
         &self,
         key: &Key,
         deadline: Option<Instant>,
-        step: impl Fn(&Self, &OpenDirectory, &Key) -> Result<Step<T>>,
+        attempt: impl Fn(&Self, &OpenDirectory, &Key) -> Result<Attempt<T>>,
     ) -> Result<T, NodeError> {
         let _turn = match self.turns.get(key.number() % TURNS) {
             Some(turn) => Some(turn.lock().await),
@@ -214,7 +214,7 @@ impl FileNode {
 
         loop {
             let directory = self.opening.directory().await.map_err(failed)?;
-            let outcome = step(self, &directory, key);
+            let outcome = attempt(self, &directory, key);
 
             // Discard the outcome if the directory was moved or removed, because other processes
             // will not see what we wrote there.
@@ -226,12 +226,14 @@ impl FileNode {
             }
 
             match outcome.map_err(failed)? {
-                Step::Done(value) => {
+                Attempt::Done(value) => {
                     self.opening.reserve_ahead(&directory, self.env.wall_micros());
                     return Ok(value);
                 }
-                Step::Reserve(counter) => self.opening.reserve(&directory, counter).await.map_err(failed)?,
-                Step::Again => {
+                Attempt::Reserve(counter) => {
+                    self.opening.reserve(&directory, counter).await.map_err(failed)?
+                }
+                Attempt::Again => {
                     let now = self.env.now();
                     if now > give_up_at {
                         return Err(self.busy_error(&directory, key));
@@ -269,11 +271,11 @@ impl FileNode {
         directory: &OpenDirectory,
         key: &Key,
         decide: impl Fn(Rules, &Record) -> Decision<T>,
-    ) -> Result<Step<T>> {
+    ) -> Result<Attempt<T>> {
         let mut found = directory.take(key, || self.env.now())?;
         loop {
             let record = match &found {
-                Found::Busy => return Ok(Step::Again),
+                Found::Busy => return Ok(Attempt::Again),
                 Found::Nothing => Record::default(),
                 Found::Locked(locked) => locked.record.clone(),
             };
@@ -284,12 +286,12 @@ impl FileNode {
             let clocks = Clocks::read(&*self.env);
             let rules = Rules { now: clocks.now, wall: clocks.wall, floor, protections: self.protections };
             let (value, new) = decide(rules, &record);
-            let Some(new) = new else { return Ok(Step::Done(value)) };
+            let Some(new) = new else { return Ok(Attempt::Done(value)) };
 
             // Only the directory's mark survives a power failure, so the mark must be at least as
             // high as a counter before we grant it.
             if new.counter > directory.mark() {
-                return Ok(Step::Reserve(new.counter));
+                return Ok(Attempt::Reserve(new.counter));
             }
 
             if let Found::Locked(locked) = found {
@@ -298,13 +300,13 @@ impl FileNode {
                 if record == Record::default() {
                     directory.sweep(clocks);
                 }
-                return Ok(Step::Done(value));
+                return Ok(Attempt::Done(value));
             }
 
             // Until our file exists, another process may use this lock and sweep it. So publish a
             // blank record, keep it locked, and decide again with the current floor.
             let created = directory.with_space(clocks, || directory.create(key, Record::default()))?;
-            let Some(created) = created else { return Ok(Step::Again) };
+            let Some(created) = created else { return Ok(Attempt::Again) };
             found = Found::Locked(created);
         }
     }
@@ -318,11 +320,11 @@ impl FileNode {
         self.perform(self.key(name), None, Self::try_read).await
     }
 
-    fn try_read(&self, directory: &OpenDirectory, key: &Key) -> Result<Step<(Record, Instant)>> {
+    fn try_read(&self, directory: &OpenDirectory, key: &Key) -> Result<Attempt<(Record, Instant)>> {
         match directory.take(key, || self.env.now())? {
-            Found::Busy => Ok(Step::Again),
-            Found::Nothing => Ok(Step::Done((Record::default(), self.env.now()))),
-            Found::Locked(locked) => Ok(Step::Done((locked.record, self.env.now()))),
+            Found::Busy => Ok(Attempt::Again),
+            Found::Nothing => Ok(Attempt::Done((Record::default(), self.env.now()))),
+            Found::Locked(locked) => Ok(Attempt::Done((locked.record, self.env.now()))),
         }
     }
 
@@ -400,7 +402,7 @@ impl Node for FileNode {
             notification: cfg!(target_os = "linux"),
             durability: Durability::Durable,
             late_requests: LateRequests::Refused,
-            steps: 1,
+            round_trips: 1,
             settable_clock: false,
             descriptions: true,
             can_revoke: true,
@@ -429,7 +431,7 @@ impl Node for FileNode {
             let key = self.key(&request.name);
             self.perform(key, Some(request.deadline), move |node, directory, key| {
                 if let Some(refusal) = node.opening.quarantine.as_ref().and_then(Quarantine::refusal) {
-                    return Ok(Step::Done(refusal));
+                    return Ok(Attempt::Done(refusal));
                 }
                 node.change(directory, key, |rules, record| rules.acquire(record, &request))
             })
@@ -456,15 +458,15 @@ impl Node for FileNode {
             let key = self.key(&request.name);
             let unsettled = request.unsettled;
 
-            let step = move |node: &Self, directory: &OpenDirectory, key: &Key| {
-                let step = node.change(directory, key, |rules, record| rules.release(record, &request))?;
-                if matches!(step, Step::Done(true)) {
+            let attempt = move |node: &Self, directory: &OpenDirectory, key: &Key| {
+                let attempt = node.change(directory, key, |rules, record| rules.release(record, &request))?;
+                if matches!(attempt, Attempt::Done(true)) {
                     // Waiters of this process are notified at once.
                     node.watchers.notify(&request.name, ());
                 }
-                Ok(step)
+                Ok(attempt)
             };
-            let was_held = self.perform(key, None, step).await?;
+            let was_held = self.perform(key, None, attempt).await?;
 
             // A wrapper around this node may still deliver a delayed request until its deadline.
             let now = self.env.now();

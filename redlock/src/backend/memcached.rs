@@ -273,7 +273,7 @@ impl Node for MemcachedNode {
             notification: false,
             durability: Durability::None,
             late_requests: LateRequests::EndsInTime,
-            steps: 3,
+            round_trips: 3,
             settable_clock: false,
             descriptions: true,
             can_revoke: true,

@@ -261,7 +261,7 @@ impl Node for ZooKeeperNode {
             notification: true,
             durability: Durability::Durable,
             late_requests: LateRequests::EndsInTime,
-            steps: 4,
+            round_trips: 4,
             settable_clock: false,
             descriptions: true,
             outlives_holder: false,

@@ -73,7 +73,7 @@ use crate::engine::query::SlotViews;
 use crate::env::{Env, RandomError};
 use crate::id::Instant;
 use crate::node::{OwnerId, QueuePlace};
-use crate::protocol::{AcquireVote, CallerKind, FailedRound, RoundFailure, Step, WaitPolicy, Waiter};
+use crate::protocol::{AcquireVote, Action, CallerKind, FailedRound, RoundFailure, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
 use overload::Throttled;
 use permits::PermitSearch;
@@ -103,10 +103,10 @@ pub(crate) enum NotAcquired {
     Random(RandomError),
 }
 
-/// The result of one step.
-enum StepResult {
-    /// The acquisition continues with this step.
-    Next(Step),
+/// The result of one action.
+enum ActionResult {
+    /// The acquisition continues with this action.
+    Next(Action),
     /// The lock is acquired.
     Done(Acquired),
 }
@@ -195,7 +195,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Carries out steps until the lock is acquired, or the acquisition fails.
+    /// Carries out actions until the lock is acquired, or the acquisition fails.
     ///
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
     ///
@@ -207,15 +207,15 @@ impl<'a> Acquisition<'a> {
         signal: Option<&WaitSignal>,
     ) -> impl Future<Output = Result<Acquired, NotAcquired>> {
         precompiled(async move {
-            let mut step = Step::Attempt;
+            let mut action = Action::Attempt;
             let result = loop {
                 let outcome = match signal {
-                    None => self.carry_out(step).await,
-                    Some(signal) => self.carry_out_signalling(step, signal).await,
+                    None => self.carry_out(action).await,
+                    Some(signal) => self.carry_out_signalling(action, signal).await,
                 };
                 match outcome {
-                    Ok(StepResult::Next(next)) => step = next,
-                    Ok(StepResult::Done(acquired)) => break Ok(acquired),
+                    Ok(ActionResult::Next(next)) => action = next,
+                    Ok(ActionResult::Done(acquired)) => break Ok(acquired),
                     Err(reason) => break Err(reason),
                 }
             };
@@ -227,29 +227,29 @@ impl<'a> Acquisition<'a> {
         })
     }
 
-    /// Carries out a step, and raises `signal` if it involves a wait that an uncontended lock would
-    /// not have.
+    /// Carries out an action, and raises `signal` if it involves a wait that an uncontended lock
+    /// would not have.
     fn carry_out_signalling<'s>(
         &'s mut self,
-        step: Step,
+        action: Action,
         signal: &'s WaitSignal,
-    ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
+    ) -> BoxFuture<'s, Result<ActionResult, NotAcquired>> {
         Box::pin(async move {
             // Signal immediately in two cases: a round has already failed, or the caller is about
             // to be shed and will only sleep until its wait limit.
             let has_failed = self.failure.is_some();
-            if has_failed || (step == Step::Round && self.should_leave_queue()) {
+            if has_failed || (action == Action::Round && self.should_leave_queue()) {
                 signal.raise();
             }
 
-            let mut work = std::pin::pin!(self.carry_out(step));
+            let mut work = std::pin::pin!(self.carry_out(action));
             if let Some(outcome) = poll_immediate(&mut work).await {
                 return outcome;
             }
 
-            // Any other step that blocks is a sign of contention, because an uncontended lock only
-            // waits for its round.
-            if step != Step::Round {
+            // Any other action that blocks is a sign of contention, because an uncontended lock
+            // only waits for its round.
+            if action != Action::Round {
                 signal.raise();
             }
             work.await
@@ -264,8 +264,8 @@ impl<'a> Acquisition<'a> {
         self.overflow_watches = None;
     }
 
-    /// Carries out one step. The wait limit or a shutdown ends each wait.
-    async fn carry_out(&mut self, step: Step) -> Result<StepResult, NotAcquired> {
+    /// Carries out one action. The wait limit or a shutdown ends each wait.
+    async fn carry_out(&mut self, action: Action) -> Result<ActionResult, NotAcquired> {
         if self.client.is_closed() {
             return Err(NotAcquired::ShutDown);
         }
@@ -274,30 +274,30 @@ impl<'a> Acquisition<'a> {
         let deadline = self.request.deadline;
 
         // Box the waits, so that they do not enlarge the future on the uncontended path.
-        let wait: BoxFuture<'_, Step> = match step {
-            Step::GiveUp => return Err(NotAcquired::GaveUp),
-            Step::Round if self.should_leave_queue() => return Err(self.shed().await),
-            Step::Round => return self.run_round().await,
-            Step::Attempt => return self.begin_attempt().await,
-            Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
-            Step::InspectSlots => self.find_slot(),
-            Step::Backoff { until } => self.back_off(until),
-            Step::CheckHolder => self.check_holder(),
-            Step::CheckQueue { grace } => self.check_queue(grace),
-            Step::Reconnect => self.reconnect(),
-            Step::Sleep { until } => self.sleep(until),
-            Step::SleepOrRejoin { until } => self.sleep_or_rejoin(until),
-            Step::AwaitTurn { refresh_at } => self.await_turn(refresh_at),
-            Step::AwaitCapacity { poll_at } => self.await_queue_capacity(poll_at),
-            Step::Watch { poll_at } => self.watch(self.within_limit(poll_at)),
+        let wait: BoxFuture<'_, Action> = match action {
+            Action::GiveUp => return Err(NotAcquired::GaveUp),
+            Action::Round if self.should_leave_queue() => return Err(self.shed().await),
+            Action::Round => return self.run_round().await,
+            Action::Attempt => return self.begin_attempt().await,
+            Action::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
+            Action::InspectSlots => self.find_slot(),
+            Action::Backoff { until } => self.back_off(until),
+            Action::CheckHolder => self.check_holder(),
+            Action::CheckQueue { grace } => self.check_queue(grace),
+            Action::Reconnect => self.reconnect(),
+            Action::Sleep { until } => self.sleep(until),
+            Action::SleepOrRejoin { until } => self.sleep_or_rejoin(until),
+            Action::AwaitTurn { refresh_at } => self.await_turn(refresh_at),
+            Action::AwaitCapacity { poll_at } => self.await_queue_capacity(poll_at),
+            Action::Watch { poll_at } => self.watch(self.within_limit(poll_at)),
         };
 
-        interruptible(client, deadline, wait).await.map(StepResult::Next)
+        interruptible(client, deadline, wait).await.map(ActionResult::Next)
     }
 
-    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a
-    /// slot. A lease that is handed off meanwhile ends the acquisition without a round.
-    async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
+    /// Carries out [`Action::Attempt`]: waits for the earlier callers of this process, and chooses
+    /// a slot. A lease that is handed off meanwhile ends the acquisition without a round.
+    async fn begin_attempt(&mut self) -> Result<ActionResult, NotAcquired> {
         let client = self.client;
 
         // Each kind of caller has its own local queue.
@@ -305,7 +305,7 @@ impl<'a> Acquisition<'a> {
             CallerKind::Writer => {
                 let handed_off = interruptible(client, self.request.deadline, self.wait_for_turn());
                 if let Some(acquired) = handed_off.await? {
-                    return Ok(StepResult::Done(acquired));
+                    return Ok(ActionResult::Done(acquired));
                 }
             }
             CallerKind::Reader => {
@@ -320,7 +320,7 @@ impl<'a> Acquisition<'a> {
         if let Some(gap) = self.join_streak()
             && let Some(acquired) = interruptible(client, self.request.deadline, self.leave_gap(gap)).await?
         {
-            return Ok(StepResult::Done(acquired));
+            return Ok(ActionResult::Done(acquired));
         }
 
         if let Some(restart_guard) = &client.driver.restart_guard
@@ -330,23 +330,23 @@ impl<'a> Acquisition<'a> {
         }
 
         let is_held_here = |slot: usize| client.local_queues.holder(&self.request.names()[slot]).is_some();
-        let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
+        let action = self.waiter.begin_attempt(is_held_here, self.env().jitter());
         // Prefer a slot that this client held before, so that clients seldom collide.
         if self.request.permits.len() > 1 && self.attempts() == 1 {
             self.return_to_own_slot();
         }
-        Ok(StepResult::Next(step))
+        Ok(ActionResult::Next(action))
     }
 
-    /// Records a failed round, and returns the next step.
-    fn on_failure(&mut self, failure: RoundError) -> Step {
+    /// Records a failed round, and returns the next action.
+    fn on_failure(&mut self, failure: RoundError) -> Action {
         let round = FailedRound {
             votes: &failure.votes(),
             started: failure.started,
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
-        let step = self.step_after(&round, &failure);
+        let action = self.action_after(&round, &failure);
 
         // Reset the state that only applied to the finished round.
         self.throttled.since = None;
@@ -371,27 +371,27 @@ impl<'a> Acquisition<'a> {
             self.report_outage(&failure, round.ended);
             self.failure = Some(failure);
         }
-        step
+        action
     }
 
-    /// Lets the waiter decide the next step. A reader may have to return to its local queue
+    /// Lets the waiter decide the next action. A reader may have to return to its local queue
     /// instead.
-    fn step_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Step {
+    fn action_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Action {
         // After the first failure, load what earlier callers learned about contention. This is only
         // needed without a wait queue.
         if self.failure.is_none() && !self.client.has_wait_queue {
             self.recall_rivals(round.ended);
         }
 
-        let step = self.waiter.on_failure(round, self.env().jitter());
-        if step == Step::GiveUp {
+        let action = self.waiter.on_failure(round, self.env().jitter());
+        if action == Action::GiveUp {
             if !self.client.has_wait_queue {
                 self.remember_crowd();
             }
-            return Step::GiveUp;
+            return Action::GiveUp;
         }
 
-        self.requeue_reader(failure).unwrap_or(step)
+        self.requeue_reader(failure).unwrap_or(action)
     }
 
     /// Whether a vote shows another holder or waiter. A key left by an earlier round of this call

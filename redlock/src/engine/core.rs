@@ -127,7 +127,7 @@ impl ClientState {
         Arc::strong_count(&self.drains) > 1
     }
 
-    /// Makes all acquisitions fail at their next step. This wakes nobody, so it may run under a
+    /// Makes all acquisitions fail at their next action. This wakes nobody, so it may run under a
     /// mutex. Call [`announce_closing`](Self::announce_closing) afterwards.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);

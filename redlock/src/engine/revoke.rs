@@ -111,7 +111,7 @@ struct Target {
     revocation: Revocation,
     /// Whether a tombstone may have been written.
     effect: Effect,
-    /// The number of steps that made no progress, not counting those that just waited for
+    /// The number of attempts that made no progress, not counting those that just waited for
     /// tombstones to expire.
     stalls: usize,
 }
@@ -132,13 +132,13 @@ impl Revoker<'_> {
 
             // Skip owners whose lock appears to have ended. They only need the next inspection to
             // confirm that.
-            let mut steps = Vec::new();
+            let mut attempts = Vec::new();
             for (target, state) in open.iter_mut().zip(states) {
                 if state == RevocationState::Open {
-                    steps.push(self.step(target, &view, &snapshot));
+                    attempts.push(self.advance(target, &view, &snapshot));
                 }
             }
-            let result: Result<Vec<_>, _> = join_all(steps).await.into_iter().collect();
+            let result: Result<Vec<_>, _> = join_all(attempts).await.into_iter().collect();
 
             // Remember whether any tombstone may have been written, because finished targets are
             // removed from `open`.
@@ -178,7 +178,12 @@ impl Revoker<'_> {
     }
 
     /// Handles an owner whose lock has not ended yet. Returns the pause before the next inspection.
-    async fn step(&self, target: &mut Target, view: &LockView, seen: &Snapshot) -> Result<Duration, Failure> {
+    async fn advance(
+        &self,
+        target: &mut Target,
+        view: &LockView,
+        seen: &Snapshot,
+    ) -> Result<Duration, Failure> {
         let env = &self.client.driver.env;
         let max_wait = LONG_WAIT.max(self.client.settings.ttl.get().saturating_mul(3));
         let blocked_for = target.blocked_for(seen);
@@ -193,7 +198,7 @@ impl Revoker<'_> {
         let deadline = self.started.saturating_add(max_wait.saturating_mul(2));
         let is_waiting = target.is_waiting(seen, env.now()) && env.now() < deadline;
 
-        // Write missing tombstones in every step, because a node loses its tombstone if it
+        // Write missing tombstones in every attempt, because a node loses its tombstone if it
         // restarts.
         let failures = self.write_tombstones(target, &view.name, seen).await;
 

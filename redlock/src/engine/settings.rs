@@ -10,10 +10,10 @@ use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
 /// longer than this.
 pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
 
-/// The lower bound of the default timeout for one step of a request.
-const MIN_STEP_TIMEOUT: Duration = Duration::from_millis(50);
-/// The upper bound of the default timeout for one step of a request.
-const MAX_STEP_TIMEOUT: Duration = Duration::from_millis(500);
+/// The lower bound of the default timeout for one round trip of a request.
+const MIN_ROUND_TRIP_TIMEOUT: Duration = Duration::from_millis(50);
+/// The upper bound of the default timeout for one round trip of a request.
+const MAX_ROUND_TRIP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How locks are acquired, renewed and released. A single lock can override some of these settings.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,8 +26,8 @@ pub(crate) struct Settings {
     pub(crate) max_ttl_source: MaxTtlSource,
     /// How long a node may take to reply; `None` for the default, see [`Settings::node_timeout`].
     pub(crate) node_timeout: Option<Duration>,
-    /// The largest number of steps that any of the nodes needs for a request.
-    pub(crate) steps: u32,
+    /// The largest number of round trips that any of the nodes needs for a request.
+    pub(crate) round_trips: u32,
     /// The share of a TTL that is reserved for clock drift.
     pub(crate) drift_factor: DriftFactor,
     /// About how often a waiting client tries again.
@@ -82,7 +82,7 @@ impl Settings {
             max_ttl: ttl.max(DEFAULT_MAX_TTL),
             max_ttl_source: MaxTtlSource::Client,
             node_timeout: None,
-            steps: 1,
+            round_trips: 1,
             drift_factor: DriftFactor::DEFAULT,
             acquire_interval: Duration::from_millis(20),
             max_retries: None,
@@ -124,15 +124,15 @@ impl Settings {
         timeout.min(ttl.get())
     }
 
-    /// Allows a twentieth of the TTL for each step of a request, clamped between
-    /// [`MIN_STEP_TIMEOUT`] and [`MAX_STEP_TIMEOUT`].
+    /// Allows a twentieth of the TTL for each round trip of a request, clamped between
+    /// [`MIN_ROUND_TRIP_TIMEOUT`] and [`MAX_ROUND_TRIP_TIMEOUT`].
     fn default_node_timeout(&self, ttl: Ttl) -> Duration {
-        let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
+        let one_round_trip = (ttl.get() / 20).clamp(MIN_ROUND_TRIP_TIMEOUT, MAX_ROUND_TRIP_TIMEOUT);
 
         // Cap the total, so that there is time for a failed attempt and a successful one within one
         // TTL.
-        let limit = (ttl.get() / 4).max(one_step);
-        one_step.saturating_mul(self.steps).min(limit)
+        let limit = (ttl.get() / 4).max(one_round_trip);
+        one_round_trip.saturating_mul(self.round_trips).min(limit)
     }
 
     /// The node timeout of the longest TTL. Fixed timeouts elsewhere must be at least this long.
@@ -156,14 +156,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeout_grows_with_the_steps_of_a_node() {
-        let timeout = |millis: u64, steps| {
+    fn timeout_grows_with_the_round_trips_of_a_node() {
+        let timeout = |millis: u64, round_trips| {
             let ttl = Ttl::from_const(Duration::from_millis(millis));
-            Settings { steps, ..Settings::new(ttl) }.node_timeout(ttl).as_millis()
+            Settings { round_trips, ..Settings::new(ttl) }.node_timeout(ttl).as_millis()
         };
-        assert_eq!([1, 3, 4, 9].map(|steps| timeout(2_000, steps)), [100, 300, 400, 500]);
-        assert_eq!([1, 4].map(|steps| timeout(60_000, steps)), [500, 2_000]);
-        assert_eq!([1, 4].map(|steps| timeout(100, steps)), [50, 50]);
+        assert_eq!([1, 3, 4, 9].map(|round_trips| timeout(2_000, round_trips)), [100, 300, 400, 500]);
+        assert_eq!([1, 4].map(|round_trips| timeout(60_000, round_trips)), [500, 2_000]);
+        assert_eq!([1, 4].map(|round_trips| timeout(100, round_trips)), [50, 50]);
         assert_eq!(timeout(20, 4), 20);
     }
 }

@@ -23,7 +23,7 @@ pub struct Abilities {
     pub late_requests: LateRequests,
     /// How many consecutive round trips or disk writes an acquisition usually takes, at least 1.
     /// The default [node timeout](crate::LocksBuilder::node_timeout) is multiplied by this.
-    pub steps: u32,
+    pub round_trips: u32,
     /// Whether the clock that ends TTLs can be set while the store runs. Such clocks are watched
     /// ([`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard)), so the node must
     /// report its time ([`Node::clock`](super::Node::clock)).
@@ -113,7 +113,7 @@ impl Default for Abilities {
             notification: false,
             durability: Durability::Configurable,
             late_requests: LateRequests::Refused,
-            steps: 1,
+            round_trips: 1,
             settable_clock: true,
             descriptions: false,
             outlives_holder: true,

@@ -11,8 +11,8 @@
 //! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and
 //! `one_store`.
 //!
-//! `./run-tests --all TEST` runs a test. Debug builds also assert the
-//! invariants of leases, rounds and verdicts at each step, so every simulated run checks them.
+//! `./run-tests --all TEST` runs a test. Debug builds also assert the invariants of leases, rounds
+//! and verdicts at each transition, so every simulated run checks them.
 //!
 //! # Rules
 //! | rule | function | switch | test |
@@ -115,7 +115,7 @@
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
-//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and a step reads it under the mutex. Replies become events | | |
+//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
 //! | `api/cancel.rs`, `api/election/runner.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |

@@ -21,7 +21,7 @@ pub struct Lease {
     rounds: Vec<RoundId>,
 }
 
-/// The input of a step. Nodes, rounds and holds count from 0.
+/// An input of the machine. Nodes, rounds and holds count from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the variants describe their fields")]
@@ -102,7 +102,7 @@ impl Lease {
     }
 
     /// Applies an event. Returns whether it was accepted, and the requests to send.
-    pub fn step(&mut self, event: Event, now: Instant) -> (bool, Vec<Request>) {
+    pub fn handle(&mut self, event: Event, now: Instant) -> (bool, Vec<Request>) {
         let event = match event {
             Event::Granted { round, node, counter, created_in } => {
                 let key = created_in.map(|incarnation| KeyEffect::Key(Some(Incarnation::new(incarnation))));
@@ -127,7 +127,7 @@ impl Lease {
             Event::SetAside => lease::Event::SetAside,
         };
 
-        let actions = self.machine.step(event, now);
+        let actions = self.machine.handle(event, now);
         let is_accepted =
             matches!(actions.outcome, Outcome::Done | Outcome::Concluded(Some(Conclusion::Held { .. })));
         (is_accepted, actions.requests.into_iter().map(Request::of).collect())

@@ -1,7 +1,7 @@
 //! Decides when a command is stopped and killed, and when its lock may be released. No I/O and no
 //! clock.
 //!
-//! 1. The kill is ordered before the validity ends: see [`Lifecycle::step`].
+//! 1. The kill is ordered before the validity ends: see [`Lifecycle::handle`].
 //! 2. A valid lock is kept while a process runs, even one that cannot be killed: see
 //!    [`Lifecycle::may_release`].
 //! 3. The library decides whether the keys are released. It only needs to know why the command has
@@ -163,7 +163,7 @@ impl Lifecycle {
     }
 
     /// Returns the actions that an event calls for, in their order.
-    pub(super) fn step(&mut self, event: Event, lock: Validity, now: Instant) -> Vec<Action> {
+    pub(super) fn handle(&mut self, event: Event, lock: Validity, now: Instant) -> Vec<Action> {
         let lock_ends = Cause::LockEnds(lock.until.saturating_sub(self.margins.kill));
         let is_killed = self.stop.stage() == Stage::Killed;
 
@@ -273,9 +273,9 @@ impl Lifecycle {
         actions
     }
 
-    /// Takes the step of the stop that is due.
+    /// Takes the action of the stop that is due.
     fn escalate(&mut self, alive: Alive, now: Instant) -> Vec<Action> {
-        match self.stop.step(alive, now) {
+        match self.stop.handle(alive, now) {
             None => Vec::new(),
             Some(stop::Action::Terminate(Scope::Steps)) => vec![Action::Terminate(Scope::Steps)],
             Some(stop::Action::Terminate(scope)) => {

@@ -142,7 +142,7 @@ impl Stop {
     }
 
     /// Returns the action that is due, and moves to the stage after it.
-    pub(super) fn step(&mut self, alive: Alive, now: Instant) -> Option<Action> {
+    pub(super) fn handle(&mut self, alive: Alive, now: Instant) -> Option<Action> {
         if self.stage == Stage::Running && alive == Alive::Others {
             self.stage = Stage::Orphans(now.saturating_add(self.grace));
             return None;
@@ -238,12 +238,13 @@ mod tests {
             for (_, cause) in requests.iter().filter(|(time, _)| *time == now) {
                 stop.request(*cause, at(now));
             }
-            let name =
-                match stop.step(if now < service_exits { Alive::Service } else { Alive::Others }, at(now))? {
-                    Action::Terminate(Scope::Steps) => "steps",
-                    Action::Terminate(_) => "all",
-                    Action::Kill(_) => "kill",
-                };
+            let name = match stop
+                .handle(if now < service_exits { Alive::Service } else { Alive::Others }, at(now))?
+            {
+                Action::Terminate(Scope::Steps) => "steps",
+                Action::Terminate(_) => "all",
+                Action::Kill(_) => "kill",
+            };
             assert!(stop.deadline().is_none_or(|next| next > at(now)));
             Some(format!("{name} {now}"))
         });

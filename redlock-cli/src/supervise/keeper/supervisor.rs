@@ -51,7 +51,7 @@ pub(super) struct Supervisor<'a> {
 
 impl Supervisor<'_> {
     pub(super) fn handle(&mut self, event: Event) {
-        for action in self.lifecycle.step(event, self.lease.validity(), Instant::now()) {
+        for action in self.lifecycle.handle(event, self.lease.validity(), Instant::now()) {
             match action {
                 Action::FindService { signal, is_first } => {
                     self.tree.find_service(signal, is_first, self.lifecycle.leaves_services);

@@ -17,9 +17,9 @@ impl LocksBuilder {
         settings: Settings,
         nodes: &[Arc<dyn Node>],
     ) -> Result<Settings, BuildError> {
-        // Base the default node timeout on the store that needs the most steps per request.
-        let steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
-        let settings = Settings { steps, ..settings };
+        // Base the default node timeout on the store that needs the most round trips per request.
+        let round_trips = nodes.iter().map(|node| node.abilities().round_trips).max().unwrap_or(1).max(1);
+        let settings = Settings { round_trips, ..settings };
 
         let statuses: Vec<_> = nodes.iter().map(|node| node.memory_status()).collect();
         let Some(max_ttl) = settings.max_ttl_source.read(&statuses) else { return Ok(settings) };

@@ -91,27 +91,27 @@ impl Dialer {
 
     /// Runs one step of connecting within the connect timeout. `name` describes the step in the
     /// timeout's error message.
-    pub(crate) fn step<'a, T, E: From<Failure>>(
+    pub(crate) fn timed<'a, T, E: From<Failure>>(
         &'a self,
         name: &str,
         work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> impl Future<Output = Result<T, E>> {
-        self.long_step(1, name, work)
+        self.timed_long(1, name, work)
     }
 
-    /// Like [`step`](Self::step), but allows `factor` times the connect timeout.
-    pub(crate) fn long_step<'a, T, E: From<Failure>>(
+    /// Like [`timed`](Self::timed), but allows `factor` times the connect timeout.
+    pub(crate) fn timed_long<'a, T, E: From<Failure>>(
         &'a self,
         factor: u32,
         name: &str,
         work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> impl Future<Output = Result<T, E>> {
-        self.step_or(factor, name, work, |timeout| timeout)
+        self.timed_or(factor, name, work, |timeout| timeout)
     }
 
-    /// Like [`long_step`](Self::long_step), for steps that can time out for reasons other than an
+    /// Like [`timed_long`](Self::timed_long), for steps that can time out for reasons other than an
     /// unresponsive server. `explain` adjusts the timeout error accordingly.
-    pub(crate) fn step_or<'a, T, E: From<Failure>>(
+    pub(crate) fn timed_or<'a, T, E: From<Failure>>(
         &'a self,
         factor: u32,
         name: &str,
@@ -170,7 +170,7 @@ impl Dialer {
                 // A server without TLS mistakes the handshake for an incomplete command and waits
                 // for the rest, so the step times out.
                 let stream =
-                    self.step_or(1, "the TLS handshake", handshake, super::handshake::may_lack_tls).await?;
+                    self.timed_or(1, "the TLS handshake", handshake, super::handshake::may_lack_tls).await?;
                 return Ok((Stream::Tls(Box::new(stream)), peer));
             }
 
@@ -178,7 +178,7 @@ impl Dialer {
             // plain text.
             if let Some(greeting) = self.access.greeting {
                 let greeted =
-                    self.step("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
+                    self.timed("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
                 greeted.map_err(|failure| self.access.advise_scheme(failure))?;
 
                 // `greet` has consumed the connection, so open a new one.
@@ -201,7 +201,7 @@ impl Dialer {
 
             // Shorten the delay if necessary, so that every address is tried before the timeout.
             let share = self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX);
-            self.step_or(1, "the TCP connect", self.race(addresses, ATTEMPT_DELAY.min(share)), no_contact)
+            self.timed_or(1, "the TCP connect", self.race(addresses, ATTEMPT_DELAY.min(share)), no_contact)
                 .await
         })
     }
@@ -245,7 +245,7 @@ impl Dialer {
         };
         let connecting =
             async { tokio::net::UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
-        self.step("the connection to the socket", connecting).await
+        self.timed("the connection to the socket", connecting).await
     }
 }
 

@@ -67,7 +67,7 @@ pub(super) async fn log_in(
     let login = async {
         Client::from_channel(channel.clone(), Some(options)).await.map_err(|error| Failure::of(&error, doubt))
     };
-    let logged_in = dialer.step("the login", login).await;
+    let logged_in = dialer.timed("the login", login).await;
     let failure = match logged_in {
         Ok(client) => return Ok(client),
         Err(failure) => failure,

@@ -54,7 +54,7 @@ pub(super) struct NameState {
 
 /// How the transaction that creates a lock raises the counter.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CounterStep {
+pub(super) struct CounterUpdate {
     /// The counter's new value. It is written only if the stored value is at most `max_stored`.
     pub(super) next: u64,
     pub(super) max_stored: u64,
@@ -158,7 +158,7 @@ pub(super) fn create(
     keys: &Keys,
     owner: &OwnerToken,
     lease: i64,
-    count: Option<CounterStep>,
+    count: Option<CounterUpdate>,
     description: Option<&Description>,
 ) -> Txn {
     let lock = put(&keys.main, &owner.to_hex(), lease);

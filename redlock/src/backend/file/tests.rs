@@ -41,7 +41,7 @@ impl Fixture {
     }
 
     /// Writes the first counter of a name. `rival` runs after the first read.
-    fn write_after(&self, rival: impl Fn()) -> Result<Step<()>> {
+    fn write_after(&self, rival: impl Fn()) -> Result<Attempt<()>> {
         let once = Once::new();
         let decide = |rules: Rules, _: &Record| {
             once.call_once(&rival);
@@ -63,7 +63,7 @@ fn first_counter_is_above_a_floor_that_rose_meanwhile() {
     let swept = fixture.floor() + 9;
     let sweep = || assert!(fixture.directory.raise_floor(swept).unwrap());
 
-    assert!(matches!(fixture.write_after(sweep), Ok(Step::Done(()))));
+    assert!(matches!(fixture.write_after(sweep), Ok(Attempt::Done(()))));
     assert_eq!(fixture.stored_counter(), swept + 1);
 }
 
@@ -81,7 +81,7 @@ fn failure_after_creating_the_file_leaves_it_blank() {
 fn request_that_writes_nothing_creates_no_file() {
     let Fixture { node, directory, key, parent: _parent } = Fixture::new();
 
-    assert!(matches!(node.change(&directory, &key, |_, _| ((), None)), Ok(Step::Done(()))));
+    assert!(matches!(node.change(&directory, &key, |_, _| ((), None)), Ok(Attempt::Done(()))));
     assert!(!directory.path(&key).exists());
 }
 
@@ -89,7 +89,7 @@ fn request_that_writes_nothing_creates_no_file() {
 fn only_one_creator_of_a_file_wins() {
     let fixture = Fixture::new();
 
-    assert!(matches!(fixture.write_after(|| fixture.create(7)), Ok(Step::Again)));
+    assert!(matches!(fixture.write_after(|| fixture.create(7)), Ok(Attempt::Again)));
     assert_eq!(fixture.stored_counter(), 7);
 }
 
@@ -109,15 +109,15 @@ fn file_that_was_swept_before_its_flock_is_not_used() {
 fn result_from_a_directory_that_has_moved_does_not_count() {
     let Fixture { node, key, parent, .. } = Fixture::new();
     let path = parent.path().join("locks");
-    let steps = AtomicUsize::new(0);
+    let attempts = AtomicUsize::new(0);
 
     let deadline = node.env.now() + Duration::from_secs(60);
     let counted = block_on(node.perform(key, Some(deadline), move |_, _, _| {
-        let step = steps.fetch_add(1, Ordering::Relaxed);
-        if step == 0 {
+        let attempt = attempts.fetch_add(1, Ordering::Relaxed);
+        if attempt == 0 {
             std::fs::rename(&path, path.with_file_name("away")).unwrap();
         }
-        Ok(Step::Done(step))
+        Ok(Attempt::Done(attempt))
     }));
     assert_eq!(counted, Ok(1));
 }

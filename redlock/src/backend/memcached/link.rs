@@ -172,7 +172,7 @@ pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Resul
     let reading = std::pin::pin!(async {
         log_in(shard, &connection, credentials.as_ref()).await?;
         let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID));
-        let read = shard.dialer.step("the read of its identity", read).await?;
+        let read = shard.dialer.timed("the read of its identity", read).await?;
         let [Response::Stats(stats), Response::Stats(settings), stored] = read.replies.as_slice() else {
             return Ok(None);
         };
@@ -194,7 +194,7 @@ async fn log_in(
 
     let pipeline = Pipeline::default().log_in(credentials.user(), &credentials.password);
     let login = call(shard, connection, pipeline);
-    let exchange = shard.dialer.step_or(1, "the login", login, may_need_tls).await?;
+    let exchange = shard.dialer.timed_or(1, "the login", login, may_need_tls).await?;
     if exchange.replies != [Response::Stored] {
         return Err(protocol_error("its reply to the login is malformed"));
     }
@@ -206,7 +206,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     log_in(shard, connection, attempt.credentials).await?;
 
     let stats = call(shard, connection, Pipeline::default().stats().settings());
-    let exchange = shard.dialer.step_or(1, "the first command (stats)", stats, may_need_tls).await?;
+    let exchange = shard.dialer.timed_or(1, "the first command (stats)", stats, may_need_tls).await?;
     let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to stats is malformed").into());
     };
@@ -222,7 +222,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     require_one_server(shard, process)?;
     update_clock(shard, attempt, process, shown, &exchange)?;
     let (marker, id) =
-        shard.dialer.step(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
+        shard.dialer.timed(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
 
     Ok(Session {
         connection: Arc::clone(connection),
@@ -436,7 +436,7 @@ async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<
     };
 
     let (marker, id) =
-        shard.dialer.step(READ_MARKER, read_marker(shard, connection, old.process, old.quirks)).await?;
+        shard.dialer.timed(READ_MARKER, read_marker(shard, connection, old.process, old.quirks)).await?;
     let session = Session { marker, id, ..Session::clone(&old) };
     shard.state.set(ConnectionState::Connected(Arc::new(session)));
     Ok(())

@@ -10,7 +10,7 @@ use zookeeper_client::{Client, Error};
 use super::connect::{ConnectError, connect, resolve};
 use super::heartbeats::Heartbeats;
 use super::identity::EnsembleIdentity;
-use super::opening::{Marker, create_marker, set_up_step};
+use super::opening::{Marker, create_marker, timed_set_up};
 use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::credentials::Credentials;
@@ -60,7 +60,7 @@ impl Opener {
             heartbeats,
         );
 
-        let (marker, identity) = set_up_step(shared, credentials, self.identify(shared, &session)).await?;
+        let (marker, identity) = timed_set_up(shared, credentials, self.identify(shared, &session)).await?;
 
         let is_known = shared.dialer.was_accepted() && identity.id == shared.identity().instance;
         if !is_known {

@@ -134,7 +134,7 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<Stream, Diagnosis> 
     #[cfg(feature = "_tls")]
     if let Some(tls) = dialer.current_tls().await {
         let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, stream);
-        let mut failure = match dialer.step("the TLS handshake", handshake).await {
+        let mut failure = match dialer.timed("the TLS handshake", handshake).await {
             Ok(stream) => return Ok(Stream::Tls(Box::new(stream))),
             Err(failure) => failure,
         };

@@ -27,7 +27,7 @@ pub(super) struct Marker {
 }
 
 /// Runs one step of the setup. It has a timeout, because a frozen member never replies.
-pub(super) async fn set_up_step<T>(
+pub(super) async fn timed_set_up<T>(
     shared: &ZooKeeperState,
     credentials: Option<&Credentials>,
     step: impl Future<Output = Result<T, Failure>> + Send,
@@ -36,7 +36,7 @@ pub(super) async fn set_up_step<T>(
     /// about a dozen round trips.
     const TIMEOUTS: u32 = 4;
 
-    let result = shared.dialer.long_step(TIMEOUTS, "the set-up of the session", step).await;
+    let result = shared.dialer.timed_long(TIMEOUTS, "the set-up of the session", step).await;
     result.map_err(|failure| failure.of_login(credentials))
 }
 
@@ -49,11 +49,11 @@ pub(super) async fn activate(
     let session = &chosen.session;
     let Some(marker) = &chosen.marker else {
         shared.saw_id(chosen.identity.id.clone());
-        return set_up_step(shared, credentials, check_access(shared, session)).await;
+        return timed_set_up(shared, credentials, check_access(shared, session)).await;
     };
 
     let registering = session.registered.get_or_try_init(|| register(shared, session, marker));
-    set_up_step(shared, credentials, registering).await.copied()
+    timed_set_up(shared, credentials, registering).await.copied()
 }
 
 /// Checks write permission without changing anything. Fails in the same way as [`create_marker`]

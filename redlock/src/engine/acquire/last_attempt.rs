@@ -13,7 +13,7 @@ use futures::future::{Either, select};
 
 use super::Acquisition;
 use crate::engine::query::{SlotView, SlotViews};
-use crate::protocol::{Step, Turn, spare};
+use crate::protocol::{Action, Turn, spare};
 
 /// The result of observing the wait queue.
 enum Finding {
@@ -27,18 +27,18 @@ enum Finding {
 }
 
 impl Acquisition<'_> {
-    /// Carries out [`Step::CheckQueue`].
-    pub(super) fn check_queue(&mut self, grace: Duration) -> BoxFuture<'_, Step> {
+    /// Carries out [`Action::CheckQueue`].
+    pub(super) fn check_queue(&mut self, grace: Duration) -> BoxFuture<'_, Action> {
         Box::pin(async move {
             match self.observe_queue(grace).await {
                 Finding::MayPass(slot) => {
                     self.waiter.pass_queue(slot);
-                    Step::Round
+                    Action::Round
                 }
                 Finding::OwnTurn(slot) => self.waiter.on_last_turn(slot),
                 Finding::InUse(inspection) => {
                     self.final_inspection = Some(inspection);
-                    Step::GiveUp
+                    Action::GiveUp
                 }
             }
         })

@@ -1,4 +1,4 @@
-//! The waits between rounds. Each method carries out the [`Step`] that it is named after, and
+//! The waits between rounds. Each method carries out the [`Action`] that it is named after, and
 //! returns the next one.
 
 use std::future::poll_fn;
@@ -14,11 +14,11 @@ use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
 use crate::node::OwnerId;
-use crate::protocol::{AcquireVote, RoundFailure, Step, yielding};
+use crate::protocol::{AcquireVote, Action, RoundFailure, yielding};
 
 impl Acquisition<'_> {
     /// Pauses after a split vote. The replies that arrive meanwhile may show a holder.
-    pub(super) fn back_off(&mut self, until: Instant) -> BoxFuture<'_, Step> {
+    pub(super) fn back_off(&mut self, until: Instant) -> BoxFuture<'_, Action> {
         Box::pin(async move {
             self.env().sleep_until(until).await;
             let votes = self.latest_votes();
@@ -27,19 +27,19 @@ impl Acquisition<'_> {
     }
 
     /// Gives the last attempt another round, if a missing node connects in time.
-    pub(super) fn reconnect(&mut self) -> BoxFuture<'_, Step> {
+    pub(super) fn reconnect(&mut self) -> BoxFuture<'_, Action> {
         Box::pin(async move {
-            let Some(failure) = &self.failure else { return Step::GiveUp };
+            let Some(failure) = &self.failure else { return Action::GiveUp };
             let ttl = self.request.options.terms.ttl.get();
             let has_connected =
                 self.client.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
-            if has_connected { Step::Round } else { Step::GiveUp }
+            if has_connected { Action::Round } else { Action::GiveUp }
         })
     }
 
     /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end
     /// the sleep early.
-    pub(super) fn sleep(&mut self, mut until: Instant) -> BoxFuture<'_, Step> {
+    pub(super) fn sleep(&mut self, mut until: Instant) -> BoxFuture<'_, Action> {
         Box::pin(async move {
             // The waiter is sleeping instead of waiting for notifications, so drop its watches.
             self.watching.clear();
@@ -80,7 +80,7 @@ impl Acquisition<'_> {
                 true = self.client.driver.await_new_servers(replies, until) => {}
             }
 
-            Step::Attempt
+            Action::Attempt
         })
     }
 
@@ -96,7 +96,7 @@ impl Acquisition<'_> {
 
     /// Waits until the nodes report a free slot, this process releases one, or it is time to poll
     /// or to rejoin the queue.
-    pub(super) fn watch(&mut self, poll_at: Instant) -> BoxFuture<'_, Step> {
+    pub(super) fn watch(&mut self, poll_at: Instant) -> BoxFuture<'_, Action> {
         Box::pin(async move {
             self.prepare_watches();
             let env = self.env();
@@ -109,7 +109,7 @@ impl Acquisition<'_> {
             let random = env.jitter();
             let end = tokio::select! {
                 biased;
-                () = self.place.released_here() => return Step::Attempt,
+                () = self.place.released_here() => return Action::Attempt,
                 end = watch_slots(&mut self.watching, rejoin, random, poll_at) => end,
             };
 
@@ -121,7 +121,7 @@ impl Acquisition<'_> {
                 WatchEnd::PollDue
                     if has_left_queue && self.watching.iter().all(Watching::can_quorum_notify) =>
                 {
-                    Step::Attempt
+                    Action::Attempt
                 }
                 WatchEnd::PollDue => self.waiter.on_poll(&self.latest_votes(), env.now()),
             }
@@ -141,7 +141,7 @@ impl Acquisition<'_> {
 
     /// Polls with a read-only inspection while the holder stays the same. A round could put our key
     /// on a node that lacks the holder's key, which would keep the holder from restoring it there.
-    pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Step> {
+    pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Action> {
         Box::pin(async move {
             // If the node set has been replaced, start an attempt, which reports that.
             if self
@@ -151,7 +151,7 @@ impl Acquisition<'_> {
                 .as_ref()
                 .is_some_and(|restart_guard| restart_guard.replaced().is_some())
             {
-                return Step::Attempt;
+                return Action::Attempt;
             }
 
             let inspection = self.inspect_slots().await;
@@ -165,7 +165,7 @@ impl Acquisition<'_> {
                 _ => false,
             });
             if !is_full || !is_same_holder {
-                return Step::Attempt;
+                return Action::Attempt;
             }
 
             self.waiter.on_same_holder(self.env().now(), self.env().jitter())
@@ -178,7 +178,7 @@ impl Acquisition<'_> {
     }
 }
 
-/// The reason why [`Step::Watch`] has ended.
+/// The reason why [`Action::Watch`] has ended.
 enum WatchEnd {
     /// This slot may be free.
     Free(usize),

@@ -18,7 +18,7 @@ use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
 use crate::node::RefusalReason;
-use crate::protocol::{Quorum, Step};
+use crate::protocol::{Action, Quorum};
 
 /// The condition for a return to the queue.
 pub(super) struct RejoinCheck<'a> {
@@ -66,8 +66,8 @@ fn can_lead_to_turn(vote: &NodeVote) -> bool {
 }
 
 impl Acquisition<'_> {
-    /// Carries out [`Step::SleepOrRejoin`], for a caller with a retry limit.
-    pub(super) fn sleep_or_rejoin(&mut self, until: Instant) -> BoxFuture<'_, Step> {
+    /// Carries out [`Action::SleepOrRejoin`], for a caller with a retry limit.
+    pub(super) fn sleep_or_rejoin(&mut self, until: Instant) -> BoxFuture<'_, Action> {
         Box::pin(async move {
             let Some(round) = self.failure.clone() else { return self.sleep(until).await };
             let check = RejoinCheck::new(&round, self.client.driver.quorum);
@@ -79,15 +79,15 @@ impl Acquisition<'_> {
             tokio::select! {
                 biased;
                 () = until_met(check, &mut watching) => {}
-                step = self.sleep(until) => {
+                action = self.sleep(until) => {
                     self.watching = watching;
-                    return step;
+                    return action;
                 }
             }
 
-            let step = self.waiter.rejoin(self.env().now(), self.env().jitter());
+            let action = self.waiter.rejoin(self.env().now(), self.env().jitter());
             self.restore_shared_rank();
-            step
+            action
         })
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::permits::Batch;
-use super::{Acquired, Acquisition, NotAcquired, StepResult};
+use super::{Acquired, Acquisition, ActionResult, NotAcquired};
 use crate::compact::boxed;
 use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
@@ -17,7 +17,7 @@ use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::fresh_owner;
 use crate::id::{Instant, OwnerToken};
-use crate::protocol::{RoundFailure, Step};
+use crate::protocol::{Action, RoundFailure};
 
 /// How many of its own earlier owner tokens an acquisition remembers, to recognise their leftover
 /// keys.
@@ -45,9 +45,9 @@ impl Owners {
 }
 
 impl<'a> Acquisition<'a> {
-    /// Carries out [`Step::Round`]: waits for earlier tries and for capacity, and then starts a
+    /// Carries out [`Action::Round`]: waits for earlier tries and for capacity, and then starts a
     /// round.
-    pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
+    pub(super) async fn run_round(&mut self) -> Result<ActionResult, NotAcquired> {
         let client = self.client;
 
         // A caller with a retry limit may reuse the refusal of a concurrent round instead of
@@ -60,7 +60,7 @@ impl<'a> Acquisition<'a> {
             // Remember the owner token of the shared round, so that its leftover keys are not
             // mistaken for a holder.
             self.owners.last = Some(failure.owner());
-            return Ok(StepResult::Next(self.on_failure(failure)));
+            return Ok(ActionResult::Next(self.on_failure(failure)));
         }
 
         let reservation =
@@ -75,8 +75,8 @@ impl<'a> Acquisition<'a> {
             let slots = self.slots_for_followers();
             if !slots.is_empty() {
                 return match boxed(self.run_batch(claim, slots)).await? {
-                    Batch::Offered => Ok(StepResult::Next(Step::Attempt)),
-                    Batch::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
+                    Batch::Offered => Ok(ActionResult::Next(Action::Attempt)),
+                    Batch::Failed(failure) => self.on_own_failure(failure, shared).map(ActionResult::Next),
                 };
             }
         }
@@ -88,7 +88,7 @@ impl<'a> Acquisition<'a> {
                 }
                 Ok(self.on_grant(lease).await)
             }
-            RoundOutcome::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
+            RoundOutcome::Failed(failure) => self.on_own_failure(failure, shared).map(ActionResult::Next),
             RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
         }
     }
@@ -126,7 +126,7 @@ impl<'a> Acquisition<'a> {
 
     /// Wraps a granted lease in a guard and begins its first hold. Starts another round if the
     /// lease is too old and cannot be extended.
-    pub(super) async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
+    pub(super) async fn on_grant(&mut self, lease: OpenLease) -> ActionResult {
         self.record_grant(&lease);
 
         let enqueued = self.take_place_for_holder(&lease);
@@ -140,14 +140,14 @@ impl<'a> Acquisition<'a> {
         }
 
         if let Some(hold) = guard.lease().first_hold() {
-            return StepResult::Done(Acquired { guard, hold });
+            return ActionResult::Done(Acquired { guard, hold });
         }
 
         // The caller was polled so late that much of the validity is gone, so extend the lease
         // first.
         match self.begin_hold(guard).await {
-            Some(acquired) => StepResult::Done(acquired),
-            None => StepResult::Next(Step::Round),
+            Some(acquired) => ActionResult::Done(acquired),
+            None => ActionResult::Next(Action::Round),
         }
     }
 
@@ -234,15 +234,15 @@ impl<'a> Acquisition<'a> {
         });
     }
 
-    /// Returns the next step after this caller's own round has failed. Also shares a refusal with
+    /// Returns the next action after this caller's own round has failed. Also shares a refusal with
     /// the local callers that are waiting for its result.
     pub(super) fn on_own_failure(
         &mut self,
         failure: RoundError,
         shared: Option<Try<'_>>,
-    ) -> Result<Step, NotAcquired> {
+    ) -> Result<Action, NotAcquired> {
         if self.must_repeat(&failure)? {
-            return Ok(Step::Round);
+            return Ok(Action::Round);
         }
 
         // Do not share an outage with other callers, which may have more time or a different TTL.

@@ -26,7 +26,7 @@ use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Identity, NodeError};
 use crate::protocol::LostReason;
 use crate::protocol::safety::membership::roster_to_spread;
-use crate::protocol::safety::restart::{ObservedNode, Risk, Step};
+use crate::protocol::safety::restart::{Action, ObservedNode, Risk};
 use crate::telemetry::events;
 
 /// Every node is probed this often, because votes do not show every problem.
@@ -126,7 +126,8 @@ impl<'a> NodeMonitor<'a> {
         for &node in &replied {
             let status = seen[node].status;
             let is_unchanged = status != MemoryStatus::Unknown && status == statuses[node];
-            let needs_work = judgement.steps[node] != Step::Rest || state.verdicts.needs_probe(node, status);
+            let needs_work =
+                judgement.actions[node] != Action::Rest || state.verdicts.needs_probe(node, status);
             let lacks_roster =
                 roster.as_ref().is_some_and(|roster| state.verdicts.roster(node).lacks(roster));
             if !is_unchanged || needs_work || lacks_roster {

@@ -1,5 +1,5 @@
-//! Runs a [`LeaseMachine`]: locks it, steps it, unlocks it, and then sends requests and wakes
-//! tasks.
+//! Runs a [`LeaseMachine`]: locks it, passes it an event, unlocks it, and then sends requests and
+//! wakes tasks.
 
 mod acquire;
 mod expiry;
@@ -146,17 +146,18 @@ impl Lease {
     }
 
     /// Applies an event to the machine, and carries out the resulting actions.
-    pub(crate) fn step(self: &Arc<Self>, event: Event) -> Outcome {
-        self.step_with(event, |_, outcome| outcome)
+    pub(crate) fn handle(self: &Arc<Self>, event: Event) -> Outcome {
+        self.handle_with(event, |_, outcome| outcome)
     }
 
-    /// Steps the machine. `record` runs under the same lock, before any request is sent.
-    fn step_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
+    /// Passes an event to the machine. `record` runs under the same lock, before any request is
+    /// sent.
+    fn handle_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
         // Read the clock after taking the mutex. A time read before that could be stale, and could
         // revive a lost lease.
         let mut inner = self.inner();
         let now = self.now();
-        let actions = inner.machine.step(event, now);
+        let actions = inner.machine.handle(event, now);
         if actions.begins_release {
             // Count the release before unlocking, because another thread may settle it right
             // afterwards.
@@ -190,7 +191,7 @@ impl Lease {
         result
     }
 
-    /// Returns whether renewals have stopped. If so, the step that allows them again tells the
+    /// Returns whether renewals have stopped. If so, the event that allows them again tells the
     /// scheduler.
     pub(super) fn park_if_stopped(&self, ticket: RenewalTicket) -> bool {
         let mut inner = self.inner();
@@ -199,7 +200,8 @@ impl Lease {
         has_stopped
     }
 
-    /// Resumes the renewals of a parked lease if a step has lifted their limit, as a new hold does.
+    /// Resumes the renewals of a parked lease if an event has lifted their limit, as a new hold
+    /// does.
     #[cold]
     fn resume_if_allowed(&self) {
         let mut inner = self.inner();
@@ -215,8 +217,8 @@ impl Lease {
         }
     }
 
-    /// Carries out the actions of a step: announces any change of state, and sends the requests. Do
-    /// not hold the mutex when calling this.
+    /// Carries out the actions for an event: announces any change of state, and sends the requests.
+    /// Do not hold the mutex when calling this.
     fn carry_out(self: &Arc<Self>, actions: Actions, now: Instant) {
         let Actions { change, requests, begins_release, release, .. } = actions;
         let meters = &self.driver.meters;
@@ -329,7 +331,7 @@ impl Lease {
         self.until(|| {
             // Send a tick, so that an expired lease ends even if the renewal scheduler is late.
             if !self.is_forked() {
-                self.step(Event::Tick);
+                self.handle(Event::Tick);
             }
 
             match self.state_of(hold) {

@@ -51,7 +51,7 @@ impl OpenLeases {
         }
 
         for (lease, renewal) in self.entries() {
-            lease.step(Event::Shutdown);
+            lease.handle(Event::Shutdown);
 
             if lease.state() != LockState::Released {
                 lease.keep_queue_entries();

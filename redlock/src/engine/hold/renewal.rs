@@ -212,7 +212,7 @@ impl Renewal {
     /// Ends every lease as lost.
     pub(crate) fn lose_all(&self, reason: LostReason) {
         for lease in self.leases() {
-            lease.step(Event::Lose(reason));
+            lease.handle(Event::Lose(reason));
         }
     }
 
@@ -505,7 +505,7 @@ fn jittered(pause: Duration, random: u64) -> Duration {
 
 /// Renews a lock once, unless its renewals have stopped. Ends it if it has expired.
 async fn renew(lease: &Arc<Lease>, ticket: RenewalTicket, frozen: bool) -> RenewalResult {
-    lease.step(Event::Tick);
+    lease.handle(Event::Tick);
 
     // A lease that is no longer renewed stays in the schedule, so that its expiry is reported.
     if (frozen || lease.park_if_stopped(ticket)) && lease.state().held().is_ok() {
@@ -520,7 +520,7 @@ async fn renew(lease: &Arc<Lease>, ticket: RenewalTicket, frozen: bool) -> Renew
         }
         Err(_) => {
             // Check for expiry again, because the validity may have ended during the round.
-            lease.step(Event::Tick);
+            lease.handle(Event::Tick);
             if lease.has_work() { RenewalResult::Overrun } else { RenewalResult::Ended }
         }
     }

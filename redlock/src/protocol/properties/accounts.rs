@@ -16,9 +16,9 @@ use crate::protections::Protections;
 use crate::protocol::Quorum;
 use crate::protocol::safety::session::{KeyEffect, LockSession, NextRequest, ReleaseReply, RoundRequest};
 
-/// The next event. A step that does not apply is skipped.
+/// The next event. It is skipped if it does not apply.
 #[derive(Debug, Clone)]
-enum Step {
+enum Event {
     /// Sends an extension that must run within this many milliseconds. It may restore the key
     /// unless releases have begun. To the node it is another acquire then.
     Extend { within: u64 },
@@ -43,18 +43,18 @@ enum Step {
     Pass { millis: u64 },
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        2 => (0..20_u64).prop_map(|within| Step::Extend { within }),
-        1 => Just(Step::Close),
-        4 => any::<bool>().prop_map(|repeats| Step::Send { repeats }),
+        2 => (0..20_u64).prop_map(|within| Event::Extend { within }),
+        1 => Just(Event::Close),
+        4 => any::<bool>().prop_map(|repeats| Event::Send { repeats }),
         6 => (0..4_usize, prop::bool::weighted(0.2), any::<bool>())
-            .prop_map(|(link, taken, knows)| Step::Run { link, taken, knows }),
-        5 => (0..4_usize).prop_map(|which| Step::Reply { which }),
-        2 => (0..4_usize).prop_map(|which| Step::GiveUp { which }),
-        2 => (0..3_usize, any::<bool>()).prop_map(|(lost, replies_lost)| Step::Break { lost, replies_lost }),
-        1 => Just(Step::Restart),
-        3 => (0..15_u64).prop_map(|millis| Step::Pass { millis }),
+            .prop_map(|(link, taken, knows)| Event::Run { link, taken, knows }),
+        5 => (0..4_usize).prop_map(|which| Event::Reply { which }),
+        2 => (0..4_usize).prop_map(|which| Event::GiveUp { which }),
+        2 => (0..3_usize, any::<bool>()).prop_map(|(lost, replies_lost)| Event::Break { lost, replies_lost }),
+        1 => Just(Event::Restart),
+        3 => (0..15_u64).prop_map(|millis| Event::Pass { millis }),
     ]
 }
 
@@ -161,9 +161,9 @@ impl World {
         self.is_live() || self.in_flight().any(may_run)
     }
 
-    fn take(&mut self, step: &Step) {
-        match *step {
-            Step::Extend { within } => {
+    fn take(&mut self, event: &Event) {
+        match *event {
+            Event::Extend { within } => {
                 let ask = self.ask(within);
                 let (_, restored) = self.session.extend(&ask, &[Some(self.incarnation)]);
                 let deadline = self.now + within;
@@ -174,15 +174,15 @@ impl World {
                     self.send(Request::Extend { deadline });
                 }
             }
-            Step::Close => self.session.close(),
-            Step::Send { repeats } => self.send_due(repeats),
-            Step::Run { link, taken, knows } => self.run(link % self.links.len(), taken, knows),
-            Step::Reply { which } => self.receive(which),
-            Step::GiveUp { which } => {
+            Event::Close => self.session.close(),
+            Event::Send { repeats } => self.send_due(repeats),
+            Event::Run { link, taken, knows } => self.run(link % self.links.len(), taken, knows),
+            Event::Reply { which } => self.receive(which),
+            Event::GiveUp { which } => {
                 let id = self.awaited.keys().nth(which % self.awaited.len().max(1)).copied();
                 id.into_iter().for_each(|id| self.give_up(id));
             }
-            Step::Break { lost, replies_lost } => {
+            Event::Break { lost, replies_lost } => {
                 let link = self.links.last_mut().unwrap();
                 link.truncate(link.len().saturating_sub(lost));
                 self.links.push(VecDeque::new());
@@ -190,10 +190,10 @@ impl World {
                     self.replies.clear();
                 }
             }
-            Step::Restart => {
+            Event::Restart => {
                 (self.key, self.incarnation) = (None, Incarnation::new(self.incarnation.get() + 1))
             }
-            Step::Pass { millis } => self.now += millis,
+            Event::Pass { millis } => self.now += millis,
         }
     }
 
@@ -301,11 +301,11 @@ proptest! {
     fn settled_session_leaves_nothing(
         ttl in prop::sample::select(&TTLS[..]),
         within in 0..20_u64,
-        steps in prop::collection::vec(step(), 1..40),
+        events in prop::collection::vec(event(), 1..40),
     ) {
         let mut world = World::new(ttl, within);
-        for step in &steps {
-            world.take(step);
+        for event in &events {
+            world.take(event);
             if world.session.is_settled(at(world.now)) {
                 prop_assert!(!world.something_is_left(), "settled, and yet something is left");
             }
@@ -313,9 +313,9 @@ proptest! {
     }
 
     #[test]
-    fn session_settles_after_release_replies(steps in prop::collection::vec(step(), 1..40)) {
+    fn session_settles_after_release_replies(events in prop::collection::vec(event(), 1..40)) {
         let mut world = World::new(LONG, 10);
-        steps.iter().for_each(|step| world.take(step));
+        events.iter().for_each(|event| world.take(event));
         world.session.close();
         world.calm_down();
         // Let every deadline pass.

@@ -153,7 +153,7 @@ pub(crate) struct LeaseMachine {
 impl LeaseMachine {
     /// Applies an event. Read `now` while holding the machine's mutex, because an outdated time
     /// could revive a lost lease.
-    pub(crate) fn step(&mut self, event: Event, now: Instant) -> Actions {
+    pub(crate) fn handle(&mut self, event: Event, now: Instant) -> Actions {
         let old_state = self.state;
         let old_token = self.token;
         let old_valid_until = self.session.valid_until();
@@ -174,7 +174,7 @@ impl LeaseMachine {
         Actions { outcome, change, requests, begins_release, release }
     }
 
-    /// The change to report for a step that began in `old_state`.
+    /// The change to report for an event that arrived in `old_state`.
     fn change_since(&self, old_state: State, held_since: Instant) -> Option<Change> {
         // Report the end of a lease only once, and only if the lease was ever granted.
         if old_state.has_ended() {
@@ -193,8 +193,8 @@ impl LeaseMachine {
         }
     }
 
-    /// Asserts that a step was legal, given the state, token and validity from before it. Does
-    /// nothing in release builds.
+    /// Asserts that a transition was legal, given the state, token and validity from before it.
+    /// Does nothing in release builds.
     fn assert_invariants(&self, before: State, token: Option<FencingToken>, valid_until: Instant) {
         if self.state.has_ended() {
             debug_assert!(self.session.valid_until() == valid_until, "an ended lease is extended");

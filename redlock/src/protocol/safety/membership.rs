@@ -29,7 +29,7 @@ mod strays;
 #[cfg(test)]
 mod tests;
 
-use super::restart::{self, Agreed, ConfigMismatch, NodeSets, ObservedNode, Step};
+use super::restart::{self, Action, Agreed, ConfigMismatch, NodeSets, ObservedNode};
 use crate::id::{Marker, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::protections::Protections;
 pub(crate) use rosters::{overfull_set, pending_plan, roster_to_spread};
@@ -142,7 +142,7 @@ pub(crate) struct Judgement {
     /// The state of the members. Every other node appears as unreachable.
     pub(crate) seen: Vec<ObservedNode>,
     pub(crate) agreed: Agreed,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) actions: Vec<Action>,
     /// For each node, why its replies must not count.
     pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
     /// Set if the client's list mixes two fleets, to the index of the node that revealed it. All
@@ -174,8 +174,8 @@ pub(crate) fn judge(
     // Make a preliminary choice of fleet, because we need its roster to tell which servers are
     // members. Non-members can still influence this choice, so it is repeated below.
     let preliminary = restart::agree(wanted, &seen, sets);
-    let preliminary_steps = restart::steps(&seen, preliminary, sets);
-    let roster = RosterCheck::new(preliminary.ours, &preliminary_steps, list, protections);
+    let preliminary_actions = restart::actions(&seen, preliminary, sets);
+    let roster = RosterCheck::new(preliminary.ours, &preliminary_actions, list, protections);
     hide_non_members(&mut seen, list, &roster, protections);
 
     // Repeat the agreement with members only, so that other servers cannot influence new markers.
@@ -187,12 +187,13 @@ pub(crate) fn judge(
     if mixed.is_some() || awaits_roster {
         agreed.marks = None;
     }
-    let member_steps = restart::steps(&seen, agreed, sets);
+    let member_actions = restart::actions(&seen, agreed, sets);
 
-    let findings = Findings { list, protections, strays, roster, agreed, preliminary_steps, member_steps };
+    let findings =
+        Findings { list, protections, strays, roster, agreed, preliminary_actions, member_actions };
     let decisions = (0..list.len()).map(|node| findings.decide(node));
-    let (steps, exclusions) = decisions.unzip();
-    Judgement { seen, agreed, steps, exclusions, mixed }
+    let (actions, exclusions) = decisions.unzip();
+    Judgement { seen, agreed, actions, exclusions, mixed }
 }
 
 /// The state of each node. A server that is back at its address after being replaced there is
@@ -247,10 +248,10 @@ struct RosterCheck {
 }
 
 impl RosterCheck {
-    fn new(ours: NodeSetConfig, steps: &[Step], list: &[Entry<'_>], protections: &Protections) -> Self {
+    fn new(ours: NodeSetConfig, actions: &[Action], list: &[Entry<'_>], protections: &Protections) -> Self {
         // Skip the check if no node needs action. Addresses do not matter then, because a server
         // that is already admitted may vote under any address.
-        let are_all_at_rest = steps.iter().all(|&step| step == Step::Rest);
+        let are_all_at_rest = actions.iter().all(|&action| action == Action::Rest);
         if !protections.roster() || are_all_at_rest {
             return Self { ours, members: None, is_missing: false };
         }
@@ -292,12 +293,12 @@ fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -
     Some(members)
 }
 
-/// The step for one node, and the reason why its replies must not count.
-type Decision = (Step, Option<ConfigMismatch>);
+/// The action for one node, and the reason why its replies must not count.
+type Decision = (Action, Option<ConfigMismatch>);
 
 /// The decision to exclude a node: this client ignores its replies and leaves its marker alone.
 fn exclude(mismatch: ConfigMismatch) -> Decision {
-    (Step::Foreign(mismatch), Some(mismatch))
+    (Action::Foreign(mismatch), Some(mismatch))
 }
 
 /// The results of the phases of [`judge`]. Each vector has one item for each node.
@@ -307,10 +308,10 @@ struct Findings<'a> {
     strays: Vec<Option<Stray>>,
     roster: RosterCheck,
     agreed: Agreed,
-    /// The steps before the roster was checked.
-    preliminary_steps: Vec<Step>,
-    /// The steps computed from the members alone.
-    member_steps: Vec<Step>,
+    /// The actions before the roster was checked.
+    preliminary_actions: Vec<Action>,
+    /// The actions computed from the members alone.
+    member_actions: Vec<Action>,
 }
 
 impl Findings<'_> {
@@ -326,60 +327,60 @@ impl Findings<'_> {
             return exclude(mismatch);
         }
         if !entry.is_reachable() {
-            return (Step::Rest, None);
+            return (Action::Rest, None);
         }
 
         if let Some(Stray::Member { fleet }) = stray {
             return exclude(ConfigMismatch::JoinedOtherFleet { fleet });
         }
         if stray == Some(Stray::Divided) {
-            return (self.step_in_division(node), Some(ConfigMismatch::DividedFleet));
+            return (self.action_in_division(node), Some(ConfigMismatch::DividedFleet));
         }
 
         if let Some(marker) = entry.seen.status.marker()
             && entry.has_returned(self.protections)
         {
-            return (self.step_after_return(marker), Some(ConfigMismatch::ReturnedServer));
+            return (self.action_after_return(marker), Some(ConfigMismatch::ReturnedServer));
         }
 
         if self.roster.excludes(entry, self.protections) {
             // Prefer to report a mismatch in the server's own marker, which is more specific.
-            if let Step::Foreign(mismatch) = self.preliminary_steps[node] {
+            if let Action::Foreign(mismatch) = self.preliminary_actions[node] {
                 return exclude(mismatch);
             }
             return exclude(ConfigMismatch::NotInRoster { ours: self.agreed.ours.epoch });
         }
 
-        match self.member_steps[node] {
-            Step::Foreign(mismatch) => exclude(mismatch),
+        match self.member_actions[node] {
+            Action::Foreign(mismatch) => exclude(mismatch),
             // Let the server keep voting, but leave its floor provisional. Only an address in the
             // roster may get a final floor.
-            Step::Confirm if self.roster.lacks_address(entry) => (Step::Rest, None),
-            step => (step, None),
+            Action::Confirm if self.roster.lacks_address(entry) => (Action::Rest, None),
+            action => (action, None),
         }
     }
 
     /// Moves a node of a divided fleet into ours through a quarantine, but only if that cannot cost
     /// other clients their quorum.
-    fn step_in_division(&self, node: usize) -> Step {
-        let Some(config) = self.agreed.marks else { return Step::Wait };
+    fn action_in_division(&self, node: usize) -> Action {
+        let Some(config) = self.agreed.marks else { return Action::Wait };
         if !may_unite(node, &config, self.list) {
-            return Step::Wait;
+            return Action::Wait;
         }
 
-        Step::Quarantine(config)
+        Action::Quarantine(config)
     }
 
     /// Quarantines a server that has returned to its address. It lacks the locks that were granted
     /// there meanwhile.
-    fn step_after_return(&self, marker: Marker) -> Step {
+    fn action_after_return(&self, marker: Marker) -> Action {
         // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would
         // have the wrong length.
         if marker.node_set.max_ttl != self.agreed.ours.max_ttl {
-            return Step::Wait;
+            return Action::Wait;
         }
 
-        Step::Quarantine(marker.node_set)
+        Action::Quarantine(marker.node_set)
     }
 }
 

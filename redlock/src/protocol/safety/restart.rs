@@ -55,7 +55,7 @@ pub(crate) struct ObservedNode {
 
 /// The action that a node needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum Action {
     /// Nothing.
     Rest,
     /// The node has no valid marker, or one with wrong settings. Create one with this
@@ -234,71 +234,71 @@ pub(crate) fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
     Some(winner.fleet)
 }
 
-/// The step for each node.
-pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, sets: NodeSets) -> Vec<Step> {
+/// The action for each node.
+pub(crate) fn actions(seen: &[ObservedNode], agreed: Agreed, sets: NodeSets) -> Vec<Action> {
     let support = Support::of(&agreed.ours, seen, sets);
-    seen.iter().map(|node| step_with_support(node.status, support, agreed, sets)).collect()
+    seen.iter().map(|node| action_with_support(node.status, support, agreed, sets)).collect()
 }
 
-/// Chooses the step for a node, taking the other nodes' markers into account. If their settings
+/// Chooses the action for a node, taking the other nodes' markers into account. If their settings
 /// overrule those in this node's marker, the node gets a new marker and a quarantine.
-fn step_with_support(status: MemoryStatus, support: Support, agreed: Agreed, sets: NodeSets) -> Step {
-    let by_own_marker = step(status, agreed, sets);
-    if let Step::Foreign(mismatch) = by_own_marker
+fn action_with_support(status: MemoryStatus, support: Support, agreed: Agreed, sets: NodeSets) -> Action {
+    let by_own_marker = action(status, agreed, sets);
+    if let Action::Foreign(mismatch) = by_own_marker
         && let Some(config) = agreed.marks
         && support.overrules(status, mismatch, &config)
     {
-        return Step::Quarantine(config);
+        return Action::Quarantine(config);
     }
 
     by_own_marker
 }
 
-/// The step for a node, by its own marker alone.
-fn step(status: MemoryStatus, agreed: Agreed, sets: NodeSets) -> Step {
+/// The action for a node, by its own marker alone.
+fn action(status: MemoryStatus, agreed: Agreed, sets: NodeSets) -> Action {
     match status {
-        MemoryStatus::Unguarded | MemoryStatus::Unknown => Step::Rest,
-        MemoryStatus::Unmarked(earlier) => step_without_marker(earlier, agreed, sets),
-        MemoryStatus::Marked(marker) => step_with_marker(marker, agreed, sets),
+        MemoryStatus::Unguarded | MemoryStatus::Unknown => Action::Rest,
+        MemoryStatus::Unmarked(earlier) => action_without_marker(earlier, agreed, sets),
+        MemoryStatus::Marked(marker) => action_with_marker(marker, agreed, sets),
     }
 }
 
-/// The step for a node without a valid marker, which is normally to begin a quarantine. If the node
-/// still has an outdated marker, `earlier` is the configuration in it.
-fn step_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: NodeSets) -> Step {
+/// The action for a node without a valid marker, which is normally to begin a quarantine. If the
+/// node still has an outdated marker, `earlier` is the configuration in it.
+fn action_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: NodeSets) -> Action {
     // An outdated marker still records the node's configuration. A client with different settings
     // must not overwrite it.
     if let Some(earlier) = earlier
         && let Some(mismatch) = mismatch_except_fleet(&earlier, &agreed.ours, sets)
     {
-        return Step::Foreign(mismatch);
+        return Action::Foreign(mismatch);
     }
 
-    agreed.marks.map_or(Step::Wait, Step::Quarantine)
+    agreed.marks.map_or(Action::Wait, Action::Quarantine)
 }
 
-/// The step for a node with a valid marker. A matching node progresses from quarantine to a final
+/// The action for a node with a valid marker. A matching node progresses from quarantine to a final
 /// floor, and a foreign one is left alone.
-fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
+fn action_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Action {
     let is_admitted = marker.floor.is_some();
     let fleet = marker.node_set.fleet;
 
     match mismatch(&marker.node_set, &agreed.ours, sets) {
-        None if !is_admitted => Step::Wait,
-        None if marker.provisional => Step::Confirm,
-        None => Step::Rest,
+        None if !is_admitted => Action::Wait,
+        None if marker.provisional => Action::Confirm,
+        None => Action::Rest,
 
         // A node in quarantine has not granted any new locks, so it may still change its fleet.
         Some(ConfigMismatch::OtherFleet { .. }) if !is_admitted => {
-            agreed.marks.map_or(Step::Wait, Step::Join)
+            agreed.marks.map_or(Action::Wait, Action::Join)
         }
         // A client with an outdated list has created a second fleet on this node. Report that
         // separately from a node that merely missed a change, because changing our node set would
         // not fix it.
         Some(ConfigMismatch::EarlierNodeSet { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
-            Step::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
+            Action::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
         }
-        Some(mismatch) => Step::Foreign(mismatch),
+        Some(mismatch) => Action::Foreign(mismatch),
     }
 }
 

@@ -43,7 +43,7 @@ impl NodeWrapper for LikeMemcached {
     fn abilities(&self) -> Abilities {
         let mut abilities = self.link.abilities();
         abilities.notification = false;
-        abilities.steps = 3;
+        abilities.round_trips = 3;
         abilities
     }
 

@@ -111,7 +111,7 @@ fn is_set_aside(lease: &Lease, state: &State) -> bool {
     }
 
     let now = instant(state.now);
-    let (is_deliverable, _) = lease.machine.clone().step(Event::Deliver, now);
+    let (is_deliverable, _) = lease.machine.clone().handle(Event::Deliver, now);
     lease.machine.is_valid(0, now) && !is_deliverable
 }
 

@@ -236,7 +236,7 @@ impl State {
     pub(super) fn send(&mut self, index: usize, event: Event, bound: &Bound, on: &Protections) -> bool {
         let Some(lease) = &mut self.clients[index].lease else { return false };
         let was_closing = lease.machine.is_closing();
-        let (is_accepted, requests) = lease.machine.step(event, instant(self.now));
+        let (is_accepted, requests) = lease.machine.handle(event, instant(self.now));
         let (owner, over, deadline) = (lease.owner, lease.over, lease.last_moment(bound, on));
         let begins_release = !was_closing && lease.machine.is_closing();
         self.flying.extend(requests.iter().map(|request| match *request {

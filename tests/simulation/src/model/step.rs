@@ -83,7 +83,7 @@ impl State {
     fn steps_of_lease(&self, index: usize, lease: &Lease, bound: &Bound, steps: &mut Vec<Step>) {
         let accepts = |events: &[Event]| {
             let mut machine = lease.machine.clone();
-            events.iter().all(|&event| machine.step(event, instant(self.now)).0)
+            events.iter().all(|&event| machine.handle(event, instant(self.now)).0)
         };
         if (lease.caller == Caller::AwaitsVotes || lease.is_extending) && accepts(&[Event::Conclude]) {
             steps.push(Step::Conclude(index));
@@ -286,7 +286,7 @@ impl State {
             if had_expired {
                 self.broken = Some(Broken::Revived);
             }
-        } else if lease.machine.clone().step(Event::Deliver, instant(now)).0 {
+        } else if lease.machine.clone().handle(Event::Deliver, instant(now)).0 {
             self.await_delivery(index, bound, on);
         } else {
             // The grant is too old for a hold.

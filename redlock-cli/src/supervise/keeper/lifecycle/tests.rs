@@ -261,7 +261,7 @@ impl World {
             self.trace.push(format!("{:?} {event:?}", self.now));
         }
 
-        for action in self.lifecycle.step(event, self.validity(), self.now) {
+        for action in self.lifecycle.handle(event, self.validity(), self.now) {
             match action {
                 Action::Inspect => self.inspect(),
                 Action::Kill(_) => self.kill(),

@@ -100,7 +100,7 @@ impl Dialer {
             let _ = stream.read_u8().await;
             Ok(())
         };
-        self.step("the TLS handshake", exchange).await
+        self.timed("the TLS handshake", exchange).await
     }
 
     fn is_client_overdue(&self, tls: &Tls) -> bool {

@@ -320,7 +320,7 @@ impl Dialer {
 
     async fn await_lookup(&self, server: &Endpoint, lookup: &Lookup) -> Resolved {
         let step = format!("the DNS lookup of {}", server.host);
-        self.step_or(LOOKUP_FACTOR, &step, lookup.result.clone(), no_contact).await
+        self.timed_or(LOOKUP_FACTOR, &step, lookup.result.clone(), no_contact).await
     }
 
     /// Lets the lookup finish in the background, so that a late answer is still recorded. Otherwise

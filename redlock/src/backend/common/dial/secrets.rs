@@ -93,7 +93,7 @@ impl Dialer {
                 let fetching = async {
                     provider.fetch(address, &self.env, &self.threads.provider).await.map_err(failed)
                 };
-                self.step_or(LOOKUP_FACTOR, "the call to the credentials provider", fetching, local).await?
+                self.timed_or(LOOKUP_FACTOR, "the call to the credentials provider", fetching, local).await?
             }
         };
 
@@ -128,7 +128,7 @@ impl Dialer {
         let read = async {
             self.threads.password.run(&*self.env, move || reading.read()).await.ok_or_else(cancelled)
         };
-        let result = self.step_or(LOOKUP_FACTOR, "the read of the password file", read, local).await?;
+        let result = self.timed_or(LOOKUP_FACTOR, "the read of the password file", read, local).await?;
 
         // Another node may have read the file meanwhile.
         result.or_else(|unusable| file.last().ok_or_else(|| unusable_password(file, &unusable)))

@@ -44,6 +44,6 @@ async fn identify(state: &NodeState, server: &Endpoint, address: SocketAddr) -> 
     let (guard, _) =
         ConnectionGuard::connect(dialer, server, vec![address], credentials.as_ref()).await.ok()?;
 
-    let identity = dialer.step("INFO", read_server(&guard.connection)).await.ok()?;
+    let identity = dialer.timed("INFO", read_server(&guard.connection)).await.ok()?;
     Some(RunId(identity.run_id))
 }

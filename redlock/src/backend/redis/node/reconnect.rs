@@ -107,7 +107,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
 
         // This query joins the first round trip.
         let read_slots =
-            || state.dialer.step("CLUSTER SLOTS", guard.connection.command("CLUSTER", vec!["SLOTS".into()]));
+            || state.dialer.timed("CLUSTER SLOTS", guard.connection.command("CLUSTER", vec!["SLOTS".into()]));
         let needs_slots = state.member_check.as_ref().is_some_and(|check| check.needs_slots());
         let slots = OptionFuture::from(needs_slots.then(read_slots));
         try_join(set_up(state, config, &guard.connection, login), slots.map(Ok)).await

@@ -314,7 +314,7 @@ impl WakeupConnection {
         let client = Arc::clone(&guard.client);
         let invalidations = client.fred.invalidation_rx();
 
-        if let Err(failure) = dialer.step("CLIENT TRACKING", enable_tracking(&client, config)).await {
+        if let Err(failure) = dialer.timed("CLIENT TRACKING", enable_tracking(&client, config)).await {
             let failure = acl::with_rule(failure, node_config);
             client.close(failure.clone());
             return Some(failure);

@@ -65,7 +65,7 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
 async fn read_master(state: &NodeState) -> Option<(MasterInfo, WriteLimit)> {
     let session = state.connectivity.now().session().cloned()?;
     let info =
-        state.dialer.step("INFO", read_info(&session.connection, vec!["replication".into()])).await.ok()?;
+        state.dialer.timed("INFO", read_info(&session.connection, vec!["replication".into()])).await.ok()?;
     let master = MasterInfo::parse(&info).ok()?;
 
     let limit = WriteLimit::read(state, &session, &info, master.replicas.len()).await;

@@ -70,7 +70,7 @@ impl WriteLimit {
         }
 
         let query = async { Ok::<_, Failure>(preflight::read_setting(state, session, LAG_SETTING).await) };
-        let Ok(Some(text)) = state.dialer.step("CONFIG GET", query).await else { return Self::Unreadable };
+        let Ok(Some(text)) = state.dialer.timed("CONFIG GET", query).await else { return Self::Unreadable };
         text.parse().map_or(Self::Unreadable, |seconds| Self::Lag(Duration::from_secs(seconds)))
     }
 }

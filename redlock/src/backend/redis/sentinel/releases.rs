@@ -208,7 +208,7 @@ async fn connect_if_promoted(
     let credentials = login::credentials(&state.dialer, &config).await?;
     let guard = ConnectionGuard::open(&state.dialer, &config, credentials.as_ref()).await?;
 
-    let hashes = state.dialer.step("the set-up for releases", set_up(state, &guard.connection)).await?;
+    let hashes = state.dialer.timed("the set-up for releases", set_up(state, &guard.connection)).await?;
     Ok((guard, hashes))
 }
 
@@ -248,7 +248,7 @@ fn repeat<'a>(
                 calls.push(send(state, connection, hashes, &sent.write));
             }
 
-            let are_final = state.dialer.step("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
+            let are_final = state.dialer.timed("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
             if are_final.contains(&false) {
                 return Err(Failure::new(NodeErrorKind::NotReady, "the server has not run all releases"));
             }

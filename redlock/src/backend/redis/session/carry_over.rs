@@ -33,12 +33,12 @@ pub(crate) fn carry_over<'a>(
         let text = match marker {
             Marker::Unmarked { earlier: Some(text), .. } => {
                 let check = has_kept_data(state, connection, facts, text);
-                let is_intact = state.dialer.step("the check for lost data", check).await?;
+                let is_intact = state.dialer.timed("the check for lost data", check).await?;
                 if !is_intact {
                     // Read the marker again. Another client may have passed the check, updated the
                     // marker, and then removed the signature.
                     let read = marker::read(connection, server);
-                    return state.dialer.step("the read of the marker", read).await;
+                    return state.dialer.timed("the read of the marker", read).await;
                 }
                 text
             }
@@ -47,7 +47,7 @@ pub(crate) fn carry_over<'a>(
         };
 
         let update = update(state, connection, server, marker, text, is_synced(state, facts, text));
-        state.dialer.step("the update of the marker", update).await
+        state.dialer.timed("the update of the marker", update).await
     })
 }
 

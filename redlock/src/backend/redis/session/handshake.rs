@@ -21,7 +21,7 @@ use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join
 use super::carry_over::carry_over;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview, Readings};
-use super::script_loading::{Bundle, ScriptStep, load_echo};
+use super::script_loading::{Bundle, ScriptSetup, load_echo};
 use super::server_reads::{read_clock, read_server};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
@@ -65,7 +65,7 @@ pub(crate) fn set_up<'a>(
         // Only a failed login may end the join early, because its error explains why the reads fail
         // too.
         let reads = async {
-            Ok(state.dialer.step("the first commands (INFO, TIME)", read_facts(state, connection)).await)
+            Ok(state.dialer.timed("the first commands (INFO, TIME)", read_facts(state, connection)).await)
         };
         let ((), facts) = try_join(login, reads).await?;
         let mut facts = facts?;
@@ -85,7 +85,7 @@ pub(crate) fn set_up<'a>(
         let mut session = None;
         if !lacks_scripts {
             let test = open(state, config, connection, &facts, &bundle, bundle.prepare_test());
-            session = state.dialer.step("the test for the scripts", test).await?;
+            session = state.dialer.timed("the test for the scripts", test).await?;
         }
         if session.is_none() {
             let load = open(state, config, connection, &facts, &bundle, bundle.prepare_load());
@@ -96,7 +96,7 @@ pub(crate) fn set_up<'a>(
 
         if session.server.missing_id().is_some() {
             let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
-            state.dialer.step("the test for shards", detection).await?;
+            state.dialer.timed("the test for shards", detection).await?;
         }
         Ok(session)
     })
@@ -109,7 +109,7 @@ async fn with_load_timeout(
     load: BoxFuture<'_, Result<Option<Session>, Failure>>,
 ) -> Result<Option<Session>, Failure> {
     let factor = state.load_timeout_factor.load(Ordering::Relaxed);
-    let in_time = state.dialer.long_step(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
+    let in_time = state.dialer.timed_long(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
 
     let next_factor = if in_time.is_ok() { 1 } else { MAX_TIMEOUT_FACTOR.min(factor * 4) };
     state.load_timeout_factor.store(next_factor, Ordering::Relaxed);
@@ -192,7 +192,7 @@ fn open<'a>(
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
     bundle: &'a Bundle,
-    scripts: ScriptStep,
+    scripts: ScriptSetup,
 ) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;

@@ -39,7 +39,7 @@ const REVISION: &str = "ca1bdd85b751502d6d9b89e3a32797b8923cf5a2";
 ///
 /// It is prepared before the round trip begins. Otherwise, the time to render scripts would count
 /// as the server's latency.
-pub(crate) enum ScriptStep {
+pub(crate) enum ScriptSetup {
     /// Call the receipt with this hash.
     Test(Str),
     /// Load these texts.
@@ -82,28 +82,28 @@ impl Bundle {
         texts
     }
 
-    pub(crate) fn prepare_test(&self) -> ScriptStep {
-        ScriptStep::Test(hash_of(&self.receipt()))
+    pub(crate) fn prepare_test(&self) -> ScriptSetup {
+        ScriptSetup::Test(hash_of(&self.receipt()))
     }
 
-    pub(crate) fn prepare_load(&self) -> ScriptStep {
+    pub(crate) fn prepare_load(&self) -> ScriptSetup {
         let mut texts = self.scripts();
         texts.push(self.receipt());
-        ScriptStep::Load(texts)
+        ScriptSetup::Load(texts)
     }
 
     /// Returns the hashes under which the server has the scripts, or `None` if it lacks them.
     pub(crate) async fn run(
         &self,
         connection: &Arc<Connection>,
-        step: ScriptStep,
+        setup: ScriptSetup,
     ) -> Result<Option<Hashes>, Failure> {
-        match step {
-            ScriptStep::Test(receipt) => {
+        match setup {
+            ScriptSetup::Test(receipt) => {
                 let is_loaded = connection.command("EVALSHA", vec![receipt.into(), 0.into()]).await.is_ok();
                 Ok(is_loaded.then(|| self.hashes.clone()))
             }
-            ScriptStep::Load(texts) => {
+            ScriptSetup::Load(texts) => {
                 expect_echo(connection);
                 let hashes = try_join_all(texts.into_iter().map(|text| load(connection, text))).await?;
                 Ok(self.assign(&hashes))

@@ -82,7 +82,7 @@ impl ConnectionGuard {
     /// before logging in, so that the password is not sent to a different kind of server.
     pub(crate) async fn verify_protocol(&self, dialer: &Dialer) -> Result<(), Failure> {
         match dialer.access.likely_scheme {
-            Some(_) => dialer.step("the first command (PING)", self.ping()).await,
+            Some(_) => dialer.timed("the first command (PING)", self.ping()).await,
             None => Ok(()),
         }
     }

@@ -42,7 +42,7 @@ pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Sen
     auth: impl Fn(Vec<Value>) -> F,
 ) -> Result<(), Failure> {
     let arguments = credentials.username.iter().chain([&credentials.password]).map(Value::from).collect();
-    match dialer.step("the login", auth(arguments)).await {
+    match dialer.timed("the login", auth(arguments)).await {
         // The server does not need a password. Carry on, because preflight warns about that.
         Err(failure) if failure.cause == Cause::UnusedPassword => Ok(()),
         Err(mut failure) if failure.kind == NodeErrorKind::Denied && has_only_user(credentials) => {

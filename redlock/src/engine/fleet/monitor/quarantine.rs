@@ -7,7 +7,7 @@ use crate::engine::fleet::voting::restart_guard::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
 use crate::protocol::Trust;
 use crate::protocol::safety::membership::{self, Judgement};
-use crate::protocol::safety::restart::{ConfigMismatch, NodeTiming, ObservedNode, RestartGuard, Step};
+use crate::protocol::safety::restart::{Action, ConfigMismatch, NodeTiming, ObservedNode, RestartGuard};
 use crate::telemetry::events;
 use crate::telemetry::log::Route;
 
@@ -27,7 +27,7 @@ impl NodeMonitor<'_> {
         let now = self.driver.env.now();
 
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
-        self.detect_replaced_set(&judgement.steps);
+        self.detect_replaced_set(&judgement.actions);
 
         // While this client is waiting for the locks of its previous fleet to expire, write the
         // roster only together with a new marker. Otherwise other clients could find their
@@ -50,7 +50,7 @@ impl NodeMonitor<'_> {
 
         // Do not count `Confirm` as a problem. Such a node already grants locks, and only waits for
         // its final floor.
-        judgement.steps.iter().any(|step| !matches!(step, Step::Rest | Step::Confirm))
+        judgement.actions.iter().any(|action| !matches!(action, Action::Rest | Action::Confirm))
     }
 
     /// Logs the state of each node, and returns the changes of markers that are due.
@@ -104,10 +104,10 @@ impl NodeMonitor<'_> {
 
     /// Records that this client's node set has been replaced, if so many nodes have moved to a
     /// later set that the rest cannot form a quorum.
-    fn detect_replaced_set(&self, steps: &[Step]) {
+    fn detect_replaced_set(&self, actions: &[Action]) {
         let mut later_sets = Vec::new();
-        for &step in steps {
-            if let Step::Foreign(ConfigMismatch::LaterNodeSet { theirs, .. }) = step {
+        for &action in actions {
+            if let Action::Foreign(ConfigMismatch::LaterNodeSet { theirs, .. }) = action {
                 later_sets.push(theirs);
             }
         }

@@ -10,7 +10,7 @@ use crate::compact::sort_few;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
-use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
+use crate::protocol::safety::restart::{self, Action, NodeSets, ObservedNode};
 
 /// Whether the nodes are brand new, or have been used for locks before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,18 +137,18 @@ impl FleetSnapshot {
             return None;
         }
 
-        let steps = restart::steps(seen, agreed, NodeSets::Compared);
+        let actions = restart::actions(seen, agreed, NodeSets::Compared);
         for (index, node) in self.nodes.iter().enumerate() {
             let MemoryStatus::Marked(marker) = seen[index].status else { continue };
             if !node.is_clock_trusted {
                 continue;
             }
 
-            let may_admit_alone = match steps[index] {
+            let may_admit_alone = match actions[index] {
                 // This node was already admitted with a provisional floor, so the only step left is
                 // to give it a final floor.
-                Step::Confirm => false,
-                Step::Wait | Step::Join(_) => {
+                Action::Confirm => false,
+                Action::Wait | Action::Join(_) => {
                     let Some(ObstacleKind::Quarantined { left, alone }) = node.obstacle() else { continue };
                     let is_admitted = marker.floor.is_some();
                     if is_admitted || at < left {

@@ -178,8 +178,8 @@ impl Lease {
     }
 
     /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be
-    /// slow, for example under load from other clients. Some stores need several steps for one
-    /// request, so one retry pause is added for each step.
+    /// slow, for example under load from other clients. Some stores need several round trips for
+    /// one request, so one retry pause is added for each round trip.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
         if inner.failed_renewal.is_none() {
@@ -188,8 +188,9 @@ impl Lease {
         let pause = retry_pause(inner.machine.ttl().get());
         drop(inner);
 
-        let max_steps = self.driver.nodes().iter().map(|node| node.abilities().steps).max().unwrap_or(1);
-        self.node_timeout.saturating_add(pause.saturating_mul(max_steps))
+        let max_round_trips =
+            self.driver.nodes().iter().map(|node| node.abilities().round_trips).max().unwrap_or(1);
+        self.node_timeout.saturating_add(pause.saturating_mul(max_round_trips))
     }
 
     /// Waits up to one node timeout for new servers to be checked, so that their votes can count.
@@ -202,7 +203,7 @@ impl Lease {
 
     /// Clears an earlier failure, and wakes the tasks that watch the validity.
     fn record_success(self: &Arc<Self>) {
-        let has_warned = self.step_with(Event::Renewed, |inner, _| {
+        let has_warned = self.handle_with(Event::Renewed, |inner, _| {
             inner.failed_renewal = None;
             std::mem::take(&mut inner.has_warned)
         });
@@ -218,7 +219,7 @@ impl Lease {
     fn record_failure(self: &Arc<Self>, nodes: &[NodeReport]) {
         let has_ended = self.state().held().is_err();
 
-        let (was_suspect, valid_until) = self.step_with(Event::RenewalFailed, |inner, _| {
+        let (was_suspect, valid_until) = self.handle_with(Event::RenewalFailed, |inner, _| {
             let earlier_failure = inner.failed_renewal.replace(nodes.to_vec());
             (earlier_failure.is_some(), inner.machine.session().valid_until())
         });

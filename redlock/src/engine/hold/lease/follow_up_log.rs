@@ -56,7 +56,7 @@ enum NodeOutcome {
 }
 
 impl Lease {
-    /// Records the requests of a step. Call it before they are sent.
+    /// Records the requests that an event has caused. Call it before they are sent.
     #[inline]
     pub(super) fn log_requests(&self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
         if rounds::may_log() && !requests.is_empty() {

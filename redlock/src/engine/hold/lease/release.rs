@@ -32,7 +32,7 @@ impl Lease {
     /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer
     /// can. The rest goes on in the background.
     pub(crate) fn release(self: &Arc<Self>) -> impl Future<Output = Result<(), ReleaseError>> {
-        let (outcome, state) = self.step_with(Event::Release, |inner, outcome| {
+        let (outcome, state) = self.handle_with(Event::Release, |inner, outcome| {
             if outcome != Outcome::Refused {
                 inner.subscribers.push(Subscriber::new(Topic::Release));
             }
@@ -56,7 +56,7 @@ impl Lease {
 
     /// Ends the hold of a guard that is dropped, and releases its keys unless they must stay.
     pub(crate) fn end_with_guard(self: &Arc<Self>) {
-        let needed_until = self.step_with(Event::Drop, |inner, _| {
+        let needed_until = self.handle_with(Event::Drop, |inner, _| {
             if inner.machine.session().is_closing() {
                 return None;
             }
@@ -89,7 +89,7 @@ impl Lease {
         }
     }
 
-    /// Decides whether the lock was held to its end. `state` and `outcome` come from the step that
+    /// Decides whether the lock was held to its end. `state` and `outcome` come from the event that
     /// began the release.
     fn release_result(
         &self,
@@ -170,7 +170,7 @@ impl Lease {
                 self.allow_shutdown();
             }
 
-            self.step(Event::RetryReleases);
+            self.handle(Event::RetryReleases);
             retries = retries.saturating_add(1);
         }
     }

@@ -142,7 +142,7 @@ impl Lease {
         // A revocation replaces the key with a tombstone. A single tombstone ends the lease,
         // whatever the other nodes reply.
         if is_extension && counted.is_some_and(|reply| is_revocation(reply, &self.owner)) {
-            self.step(Event::Lose(LostReason::Revoked));
+            self.handle(Event::Lose(LostReason::Revoked));
         }
 
         let vote = VoteEvent {
@@ -154,7 +154,7 @@ impl Lease {
             key_effect,
         };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
-        let is_late = self.step_with(Event::Vote(vote), |inner, _| {
+        let is_late = self.handle_with(Event::Vote(vote), |inner, _| {
             inner.publish(topic, node, NodeVote::of(reply.map(Validated::into_inner)));
             inner.machine.session().is_closing()
         });
@@ -180,7 +180,7 @@ impl Lease {
         let counter = reply.as_ref().ok().and_then(counter_of);
         let reply = reply.map(Validated::into_inner);
         self.log_raise_reply(node, &reply);
-        self.step_with(Event::Raised { round, node, counter }, |inner, _| {
+        self.handle_with(Event::Raised { round, node, counter }, |inner, _| {
             // Report this reply in place of the node's earlier grant, because that grant is useless
             // unless the node also stores the fencing token.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
@@ -209,7 +209,7 @@ impl Lease {
         };
 
         self.log_release_reply(node, reply, error.as_ref());
-        self.step_with(Event::ReleaseReply { node, reply }, |inner, _| {
+        self.handle_with(Event::ReleaseReply { node, reply }, |inner, _| {
             if let Some(error) = error {
                 inner.publish(Topic::Release, node, NodeVote::Failed(error));
             }

@@ -166,7 +166,7 @@ impl<'a> Subscription<'a> {
         self.until(|topic, waker| {
             // A grant is void if the client has given up all its leases since the first request.
             let event = Event::Conclude { round, may_acquire: lease.voided().is_none() };
-            let result = lease.step_with(event, |inner, outcome| {
+            let result = lease.handle_with(event, |inner, outcome| {
                 let Outcome::Concluded(Some(conclusion)) = outcome else {
                     inner.swap_waker(topic, waker);
                     return None;
@@ -238,7 +238,7 @@ impl Drop for Subscription<'_> {
 
         let subscriber = self.lease.inner().unsubscribe(topic);
         if let Topic::Acquire(round) | Topic::Extend(round) = topic {
-            self.lease.step(Event::Cancel(round));
+            self.lease.handle(Event::Cancel(round));
         }
 
         if let Some(started) = self.started

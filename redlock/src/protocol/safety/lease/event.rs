@@ -1,4 +1,4 @@
-//! The input and the output of a step.
+//! The events of a lease, and the actions that follow from them.
 
 use std::time::Duration;
 
@@ -101,20 +101,20 @@ pub(crate) enum Change {
     Ended { lost: Option<LostReason>, held_since: Instant },
 }
 
-/// What the engine must do after a step.
+/// What the engine must do after an event.
 #[derive(Debug)]
 #[must_use = "the requests count as sent"]
 pub(crate) struct Actions {
     pub(crate) outcome: Outcome,
     pub(crate) change: Option<Change>,
     pub(crate) requests: Vec<NextRequest>,
-    /// Whether this step has begun the release on the nodes.
+    /// Whether this event has begun the release on the nodes.
     pub(crate) begins_release: bool,
     pub(crate) release: Option<ReleaseEvent>,
 }
 
 impl Actions {
-    /// Whether the engine must act on this step. Most replies need no action.
+    /// Whether the engine must act on this event. Most replies need no action.
     pub(crate) fn has_work(&self) -> bool {
         let Self { outcome: _, change, requests, begins_release, release } = self;
         change.is_some() || !requests.is_empty() || *begins_release || release.is_some()

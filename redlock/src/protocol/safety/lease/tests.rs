@@ -44,7 +44,7 @@ fn granted(terms: Terms, may_acquire: bool, millis: u64) -> LeaseMachine {
     let key_effect = Some(KeyEffect::Key(None));
     let vote = grant_of(round, 0, key_effect);
     for event in [Event::Vote(vote), Event::Conclude { round, may_acquire }] {
-        let _ = lease.step(event, at(millis));
+        let _ = lease.handle(event, at(millis));
     }
     lease
 }
@@ -52,7 +52,7 @@ fn granted(terms: Terms, may_acquire: bool, millis: u64) -> LeaseMachine {
 /// Whether these events at time 0 release the keys.
 fn releases(terms: Terms, events: &[Event]) -> bool {
     let mut lease = granted(terms, true, 0);
-    events.iter().any(|&event| !lease.step(event, at(0)).requests.is_empty())
+    events.iter().any(|&event| !lease.handle(event, at(0)).requests.is_empty())
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn switch_for_revocations_affects_no_other_loss() {
         lease.session.protections = Protections::without("revoke_keeps_out").unwrap();
 
         for event in [Event::Deliver, Event::Lose(reason)] {
-            let _ = lease.step(event, at(0));
+            let _ = lease.handle(event, at(0));
         }
         assert_eq!(lease.session().is_closing(), is_released, "{reason:?}");
     }
@@ -143,16 +143,16 @@ fn wrong_clock_voids_a_grant() {
 #[test]
 fn stale_grant_needs_an_extension() {
     let mut lease = granted(PLAIN, true, 6_000);
-    assert_eq!(lease.step(Event::Deliver, at(6_000)).outcome, Outcome::Refused);
-    assert_eq!(lease.step(Event::Begin(PLAIN), at(6_000)).outcome, Outcome::NeedsExtension);
+    assert_eq!(lease.handle(Event::Deliver, at(6_000)).outcome, Outcome::Refused);
+    assert_eq!(lease.handle(Event::Begin(PLAIN), at(6_000)).outcome, Outcome::NeedsExtension);
 }
 
 #[test]
 fn handoff_is_refused_when_unsafe_or_unfair() {
     let offer = |terms, before, millis| {
         let mut lease = granted(terms, true, 0);
-        let _ = (lease.step(Event::Deliver, at(0)), lease.step(before, at(0)));
-        lease.step(Event::Offer { hold: 0 }, at(millis)).outcome
+        let _ = (lease.handle(Event::Deliver, at(0)), lease.handle(before, at(0)));
+        lease.handle(Event::Offer { hold: 0 }, at(millis)).outcome
     };
     assert_eq!(offer(PLAIN, Event::Tick, 99), Outcome::Done);
     assert_eq!(offer(PLAIN, Event::Tick, 100), Outcome::Yield);
@@ -167,13 +167,13 @@ fn only_a_grant_that_has_run_out_is_restored() {
         LeaseMachine::acquire(quorum, Protections::default(), drift, PLAIN, None, at(0));
     let grant = |lease: &mut LeaseMachine, round, nodes: &[usize], key_effect, now| {
         for &node in nodes {
-            let _ = lease.step(Event::Vote(grant_of(round, node, key_effect)), now);
+            let _ = lease.handle(Event::Vote(grant_of(round, node, key_effect)), now);
         }
-        let _ = lease.step(Event::Conclude { round, may_acquire: true }, now);
+        let _ = lease.handle(Event::Conclude { round, may_acquire: true }, now);
     };
 
     grant(&mut lease, round, &[0, 1, 2], Some(KeyEffect::Key(None)), at(0));
-    let _ = lease.step(Event::Deliver, at(0));
+    let _ = lease.handle(Event::Deliver, at(0));
 
     // Node 2 is away from the start, and node 0 after second 12. The last renewal is too late.
     let renewals: [(u64, &[usize], &[usize]); 7] = [
@@ -214,23 +214,23 @@ fn lease_that_was_set_aside_begins_only_on_terms_that_it_meets() {
         (Terms { is_fenced: false, ..PLAIN }, PLAIN, Outcome::Refused),
     ] {
         let mut lease = granted(acquired, true, 0);
-        let _ = lease.step(Event::SetAside, at(0));
-        assert_eq!(lease.step(Event::Begin(wanted), at(0)).outcome, outcome, "{wanted:?}");
+        let _ = lease.handle(Event::SetAside, at(0));
+        assert_eq!(lease.handle(Event::Begin(wanted), at(0)).outcome, outcome, "{wanted:?}");
     }
 }
 
 #[test]
 fn delivered_lease_cannot_be_set_aside() {
     let mut lease = granted(PLAIN, true, 0);
-    let _ = lease.step(Event::Deliver, at(0));
-    let _ = lease.step(Event::SetAside, at(0));
+    let _ = lease.handle(Event::Deliver, at(0));
+    let _ = lease.handle(Event::SetAside, at(0));
     assert_eq!(lease.state(), State::Held);
 }
 
 #[test]
 fn lease_that_was_set_aside_is_renewed_for_one_ttl() {
     let mut lease = granted(PLAIN, true, 0);
-    let _ = lease.step(Event::SetAside, at(0));
+    let _ = lease.handle(Event::SetAside, at(0));
 
     assert!(lease.may_renew(at(9_999)));
     assert!(!lease.may_renew(at(10_000)));

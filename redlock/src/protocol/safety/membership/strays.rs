@@ -20,7 +20,7 @@ mod tests;
 use super::{Entry, comparable_members, fleet_of, is_duplicate, members_of, merged};
 use crate::id::{Members, NodeSetConfig, Roster};
 use crate::protections::Protections;
-use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, NodeSets, ObservedNode, Step};
+use crate::protocol::safety::restart::{self, Action, Agreed, ConfigMismatch, NodeSets, ObservedNode};
 
 /// A node of another fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,9 +56,9 @@ pub(super) fn find(
     let ours = NodeSetConfig { fleet, ..wanted };
     let our_fleet = OurFleet { config: ours, is_divided: prevailing.is_some(), list, protections };
 
-    let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, NodeSets::of(protections));
+    let actions = restart::actions(&known, Agreed { ours, marks: Some(ours) }, NodeSets::of(protections));
     for (node, entry) in list.iter().enumerate() {
-        strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
+        strays[node] = our_fleet.classify(entry, &known[node], actions[node]);
     }
 
     // Report stray members only if the remaining nodes form a quorum. The report advises the
@@ -94,9 +94,9 @@ struct OurFleet<'a> {
 }
 
 impl OurFleet<'_> {
-    /// Classifies one node by the table at the top of this module. `step` is the action that
-    /// `restart::steps` chose for the node.
-    fn classify(&self, entry: &Entry<'_>, known: &ObservedNode, step: Step) -> Option<Stray> {
+    /// Classifies one node by the table at the top of this module. `action` is the action that
+    /// `restart::actions` chose for the node.
+    fn classify(&self, entry: &Entry<'_>, known: &ObservedNode, action: Action) -> Option<Stray> {
         let theirs = known.status.stored()?;
         if theirs.fleet == self.config.fleet {
             return None;
@@ -104,7 +104,7 @@ impl OurFleet<'_> {
 
         let roster = merged(self.config.fleet, self.list);
         let members = comparable_members(&roster, self.config.epoch, self.list);
-        if let Step::Foreign(mismatch) = step
+        if let Action::Foreign(mismatch) = action
             && !mismatch.is_tolerable()
         {
             return self.classify_conflict(entry, &theirs, mismatch, members);

@@ -11,7 +11,7 @@ use crate::protocol::Quorum;
 
 const FLEET: u64 = 7;
 const EMPTY: MemoryStatus = MemoryStatus::Unmarked(None);
-const STRANGER: Step = Step::Foreign(ConfigMismatch::NotInRoster { ours: 0 });
+const STRANGER: Action = Action::Foreign(ConfigMismatch::NotInRoster { ours: 0 });
 
 fn config() -> NodeSetConfig {
     NodeSetConfig::new(FLEET, 0, 3, 2, Duration::from_secs(30))
@@ -64,7 +64,7 @@ fn judged_after(
 fn edited_address_gets_no_marker() {
     for state in [EMPTY, marked(3, config(), None), MemoryStatus::Unmarked(Some(config()))] {
         let (judgement, roster) = judged("abd", [admitted(1), admitted(2), state], &copy("set 0 3 a b c"));
-        assert_eq!(judgement.steps, [Step::Rest, Step::Rest, STRANGER]);
+        assert_eq!(judgement.actions, [Action::Rest, Action::Rest, STRANGER]);
         assert_eq!(judgement.seen[2], UNREACHABLE);
         assert!(!roster.unwrap().set(0).unwrap().has("d"));
     }
@@ -73,15 +73,15 @@ fn edited_address_gets_no_marker() {
 #[test]
 fn member_returns_beside_edited_address() {
     let (judgement, _) = judged("abd", [EMPTY, admitted(2), EMPTY], &copy("set 0 3 a b c"));
-    assert_eq!(judgement.steps, [Step::Quarantine(config()), Step::Rest, STRANGER]);
+    assert_eq!(judgement.actions, [Action::Quarantine(config()), Action::Rest, STRANGER]);
 }
 
 #[test]
 fn server_outside_the_set_is_excluded() {
     let states = [1, 2, 3].map(admitted);
     let (judgement, roster) = judged("xyz", states, &copy("set 0 3 a b c\noutside 0"));
-    assert_eq!((judgement.steps, roster), (vec![STRANGER; 3], None));
-    assert_eq!(judged("abc", states, &copy("set 0 3 a b c\noutside 1")).0.steps, [Step::Rest; 3]);
+    assert_eq!((judgement.actions, roster), (vec![STRANGER; 3], None));
+    assert_eq!(judged("abc", states, &copy("set 0 3 a b c\noutside 1")).0.actions, [Action::Rest; 3]);
 }
 
 #[test]
@@ -90,14 +90,14 @@ fn unknown_spelling_is_exempt() {
         [copy("set 0 3 x y z"), copy("set 1 3 a b x"), RosterCopy::of(Some(b"")), RosterCopy::NotKept]
     {
         let (judgement, _) = judged("abd", [admitted(1), admitted(2), EMPTY], &stored);
-        assert_eq!(judgement.steps[2], Step::Quarantine(config()), "{stored:?}");
+        assert_eq!(judgement.actions[2], Action::Quarantine(config()), "{stored:?}");
     }
 }
 
 #[test]
 fn unread_roster_delays_markers() {
     let (judgement, roster) = judged("abd", [admitted(1), admitted(2), EMPTY], &RosterCopy::Unread);
-    assert_eq!((judgement.steps[2], roster), (Step::Wait, None));
+    assert_eq!((judgement.actions[2], roster), (Action::Wait, None));
 }
 
 #[test]
@@ -123,13 +123,13 @@ fn returned_server_is_quarantined() {
     [1, 9, 1].into_iter().for_each(|server| history.observe(Incarnation::new(server)));
     let stored = copy("set 0 3 a b c");
     let (judgement, _) = judged_after(&history, "abc", [1, 2, 3].map(admitted), &stored);
-    assert_eq!(judgement.steps[0], Step::Quarantine(config()));
+    assert_eq!(judgement.actions[0], Action::Quarantine(config()));
     assert_eq!(
         (judgement.exclusions[0], judgement.seen[0]),
         (Some(ConfigMismatch::ReturnedServer), UNREACHABLE)
     );
     let (judgement, _) = judged_after(&history, "abc", [9, 2, 3].map(admitted), &stored);
-    assert_eq!(judgement.steps[0], Step::Rest);
+    assert_eq!(judgement.actions[0], Action::Rest);
 }
 
 fn validate(old: &str, new: &str, states: [MemoryStatus; 3], stored: &str) -> Result<(), Refusal> {
@@ -191,7 +191,8 @@ fn second_fleet_loses_a_tie_with_a_later_set() {
     let founded = NodeSetConfig { fleet: 0, nodes: 1, quorum: 1, ..config() };
     let states = [marked(1, founded, Some(1)), marked(2, current, Some(1)), marked(3, current, None)];
     let seen = states.map(|status| ObservedNode { status, counter_bound: None });
-    let steps = restart::steps(&seen, restart::agree(current, &seen, NodeSets::Compared), NodeSets::Compared);
-    let second_fleet = Step::Foreign(ConfigMismatch::SecondFleet { fleet: 0, theirs: 0 });
-    assert_eq!(steps, [second_fleet, Step::Rest, Step::Wait]);
+    let actions =
+        restart::actions(&seen, restart::agree(current, &seen, NodeSets::Compared), NodeSets::Compared);
+    let second_fleet = Action::Foreign(ConfigMismatch::SecondFleet { fleet: 0, theirs: 0 });
+    assert_eq!(actions, [second_fleet, Action::Rest, Action::Wait]);
 }

@@ -8,7 +8,7 @@ mod tests;
 
 use std::time::Duration;
 
-use super::{ObservedNode, Step, floor, provisional_floor};
+use super::{Action, ObservedNode, floor, provisional_floor};
 use crate::id::{
     Incarnation, Instant, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, Ttl, micros, millis_up,
 };
@@ -111,7 +111,7 @@ impl RestartGuard {
         awaits_admission || marker.provisional
     }
 
-    /// The marker update that carries out the node's step. `fresh` generates a new incarnation.
+    /// The marker update that carries out the node's action. `fresh` generates a new incarnation.
     pub(crate) fn next_mark(
         &self,
         node: usize,
@@ -120,14 +120,14 @@ impl RestartGuard {
         timing: NodeTiming,
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
-        match judgement.steps[node] {
-            Step::Rest | Step::Foreign(_) => None,
-            Step::Quarantine(config) => {
+        match judgement.actions[node] {
+            Action::Rest | Action::Foreign(_) => None,
+            Action::Quarantine(config) => {
                 let lasts = if self.protections.quarantine() { self.quarantine } else { Duration::ZERO };
                 Some(MarkRequest::new(config, Mark::Quarantine { incarnation: fresh(), lasts }))
             }
-            Step::Join(config) => Some(MarkRequest::new(config, Mark::Join)),
-            Step::Wait | Step::Confirm => {
+            Action::Join(config) => Some(MarkRequest::new(config, Mark::Join)),
+            Action::Wait | Action::Confirm => {
                 let marker = status.marker()?;
                 let mark = self.mark_for_waiting_node(node, marker, judgement, timing, fresh)?;
                 Some(MarkRequest::new(marker.node_set, mark))
@@ -156,7 +156,7 @@ impl RestartGuard {
         // set back. A client with the same `max_ttl` never starts a quarantine twice as long as
         // ours, even with the largest drift factor.
         let latest_plausible_end = timing.time?.saturating_add(micros(2 * self.quarantine));
-        if judgement.steps[node] == Step::Wait && marker.until > latest_plausible_end {
+        if judgement.actions[node] == Action::Wait && marker.until > latest_plausible_end {
             return Some(Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine });
         }
 

@@ -27,8 +27,8 @@ fn agree(wanted: NodeSetConfig, statuses: &[MemoryStatus]) -> Agreed {
     super::agree(wanted, &seen, NodeSets::Compared)
 }
 
-fn step(status: MemoryStatus, ours: NodeSetConfig) -> Step {
-    super::step(status, Agreed { ours, marks: Some(ours) }, NodeSets::Compared)
+fn action(status: MemoryStatus, ours: NodeSetConfig) -> Action {
+    super::action(status, Agreed { ours, marks: Some(ours) }, NodeSets::Compared)
 }
 
 #[test]
@@ -48,17 +48,20 @@ fn existing_or_smallest_fleet_wins() {
 #[test]
 fn foreign_node_joins_only_in_quarantine() {
     let ours = config_of(5);
-    assert_eq!(step(MemoryStatus::Unmarked(None), ours), Step::Quarantine(ours));
-    assert_eq!(step(marked(5, Some(1)), ours), Step::Rest);
-    assert_eq!(step(marked(5, None), ours), Step::Wait);
-    assert_eq!(step(marked(6, None), ours), Step::Join(ours));
-    assert!(matches!(step(marked(6, Some(1)), ours), Step::Foreign(ConfigMismatch::OtherFleet { .. })));
+    assert_eq!(action(MemoryStatus::Unmarked(None), ours), Action::Quarantine(ours));
+    assert_eq!(action(marked(5, Some(1)), ours), Action::Rest);
+    assert_eq!(action(marked(5, None), ours), Action::Wait);
+    assert_eq!(action(marked(6, None), ours), Action::Join(ours));
+    assert!(matches!(action(marked(6, Some(1)), ours), Action::Foreign(ConfigMismatch::OtherFleet { .. })));
     let shorter = NodeSetConfig { max_ttl: Duration::from_secs(10), ..ours };
     for status in [marked(5, None), marked(5, Some(1)), MemoryStatus::Unmarked(Some(ours))] {
-        assert!(matches!(step(status, shorter), Step::Foreign(ConfigMismatch::MaxTtl { .. })), "{status:?}");
+        assert!(
+            matches!(action(status, shorter), Action::Foreign(ConfigMismatch::MaxTtl { .. })),
+            "{status:?}"
+        );
     }
     let smaller = NodeSetConfig { nodes: 3, quorum: 2, ..ours };
-    assert!(matches!(step(marked(5, Some(1)), smaller), Step::Foreign(ConfigMismatch::Size { .. })));
+    assert!(matches!(action(marked(5, Some(1)), smaller), Action::Foreign(ConfigMismatch::Size { .. })));
 }
 
 /// Set 4 has five nodes. Set 5 has four of them.
@@ -111,7 +114,7 @@ fn new_markers_get_the_furthest_stage() {
     assert_eq!(marks(new, &[old, old, new.at(OPEN)]), Some(new.at(OPEN)));
     assert_eq!(marks(new, &[old, new.at(Stage::Closed), new]), Some(new.at(Stage::Closed)));
     let agreed = agree(old, &[is_at(new), is_at(new), MemoryStatus::Unmarked(None)]);
-    assert_eq!(super::step(MemoryStatus::Unmarked(None), agreed, NodeSets::Compared), Step::Wait);
+    assert_eq!(super::action(MemoryStatus::Unmarked(None), agreed, NodeSets::Compared), Action::Wait);
 }
 
 fn settled(nodes: u32) -> Agreed {
@@ -232,8 +235,8 @@ fn longest_max_ttl_wins_before_admission() {
     let nodes = [short, short, long].map(quarantined);
     assert_eq!(MaxTtlSource::Nodes.read(&nodes).unwrap().get(), long.max_ttl);
     assert_eq!(agree(short, &nodes).marks, None);
-    let steps = steps(&nodes.map(|node| seen(node, None)), agree(long, &nodes), NodeSets::Compared);
-    assert_eq!(steps, [Step::Quarantine(long), Step::Quarantine(long), Step::Wait]);
+    let actions = actions(&nodes.map(|node| seen(node, None)), agree(long, &nodes), NodeSets::Compared);
+    assert_eq!(actions, [Action::Quarantine(long), Action::Quarantine(long), Action::Wait]);
 }
 
 #[test]
@@ -241,8 +244,8 @@ fn admitted_foreign_node_is_left_alone() {
     let ours = set(0, 3);
     let stranger = NodeSetConfig { fleet: 2, max_ttl: Duration::from_secs(5), ..ours };
     let nodes = [stranger, ours, ours].map(is_at);
-    let steps = steps(&nodes.map(|node| seen(node, None)), agree(ours, &nodes), NodeSets::Compared);
-    assert!(matches!(steps[..], [Step::Foreign(_), Step::Rest, Step::Rest]), "{steps:?}");
+    let actions = actions(&nodes.map(|node| seen(node, None)), agree(ours, &nodes), NodeSets::Compared);
+    assert!(matches!(actions[..], [Action::Foreign(_), Action::Rest, Action::Rest]), "{actions:?}");
 }
 
 #[test]
@@ -282,7 +285,7 @@ fn admission_needs_a_trusted_clock_and_later_counter_bounds() {
         [None, Some(1), Some(1), Some(1), Some(1)].map(|floor| seen(marked(5, floor), Some(70))).to_vec();
     let agreed = super::agree(config_of(5), &seen, NodeSets::Compared);
     let judgement = Judgement {
-        steps: steps(&seen, agreed, NodeSets::Compared),
+        actions: actions(&seen, agreed, NodeSets::Compared),
         seen,
         agreed,
         exclusions: vec![None; 5],

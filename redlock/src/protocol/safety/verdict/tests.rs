@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::id::{Marker, Stage};
 use crate::protections::Protections;
-use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, Step};
+use crate::protocol::safety::restart::{Action, DEFAULT_MAX_TTL};
 use crate::protocol::{DriftFactor, Quorum};
 
 const MEMBER: Membership = Membership::Member { wait: Duration::ZERO, token_floor: 0 };
@@ -65,8 +65,8 @@ impl Client {
 
     /// The nodes that get a new marker now.
     fn quarantined(&mut self) -> Vec<usize> {
-        let steps = self.verdicts.judge(&self.seen, self.now()).0.steps;
-        (0..3).filter(|&node| matches!(steps[node], Step::Quarantine(_))).collect()
+        let actions = self.verdicts.judge(&self.seen, self.now()).0.actions;
+        (0..3).filter(|&node| matches!(actions[node], Action::Quarantine(_))).collect()
     }
 
     fn verdict_on(&self, node: usize, marker: Marker) -> Membership {

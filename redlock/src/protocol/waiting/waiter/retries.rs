@@ -19,7 +19,7 @@
 use std::time::Duration;
 
 use super::seen_owners::SeenOwners;
-use super::{FailedRound, Prospect, Step, WaitPolicy, Waiter};
+use super::{Action, FailedRound, Prospect, WaitPolicy, Waiter};
 use crate::id::Instant;
 use crate::protocol::waiting::backoff::pause_after_split;
 use crate::protocol::{AcquireVote, Attempts, RoundFailure, classify_failure};
@@ -84,7 +84,7 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Makes a queued caller with a retry limit wait for its next attempt. If an extra round
     /// interrupted the pause, the attempt is still due at the original time.
-    pub(super) fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
+    pub(super) fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Action {
         let retry_at = match self.retries.retry_at {
             Some(retry_at) => retry_at,
             None => {
@@ -95,20 +95,20 @@ impl<O: Copy + Eq> Waiter<O> {
         self.retries.retry_at = Some(retry_at);
 
         if !self.has_turns_left() {
-            return Step::Sleep { until: retry_at };
+            return Action::Sleep { until: retry_at };
         }
 
-        Step::AwaitTurn { refresh_at: retry_at }
+        Action::AwaitTurn { refresh_at: retry_at }
     }
 
     /// Begins the pause of a caller with a retry limit that is not in the queue.
-    pub(super) fn sleep_until_retry(&mut self, until: Instant) -> Step {
+    pub(super) fn sleep_until_retry(&mut self, until: Instant) -> Action {
         if !self.has_left_queue() {
-            return Step::Sleep { until };
+            return Action::Sleep { until };
         }
 
         self.retries.retry_at = Some(until);
-        Step::SleepOrRejoin { until }
+        Action::SleepOrRejoin { until }
     }
 
     /// Whether watching for a turn is likely to be faster than polling. With many `callers` sharing
@@ -123,14 +123,14 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Uses the caller's turn for an extra round, which does not count as a new attempt.
-    pub(super) fn take_turn_in_pause(&mut self) -> Step {
+    pub(super) fn take_turn_in_pause(&mut self) -> Action {
         self.retries.turns_in_attempt += 1;
         self.slots.begin_attempt();
 
         if self.prospect == Prospect::MovedUp && self.policy.slots > 1 {
-            Step::InspectSlots
+            Action::InspectSlots
         } else {
-            Step::Round
+            Action::Round
         }
     }
 
@@ -148,7 +148,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Skips attempts if many `others` in this process poll the same name. Returns the time that
-    /// the skipped attempts would have taken, which the engine adds to [`Step::Sleep`].
+    /// the skipped attempts would have taken, which the engine adds to [`Action::Sleep`].
     pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
         if !matches!(self.prospect, Prospect::Blocked(RoundFailure::Held { .. } | RoundFailure::Queued)) {
             return Duration::ZERO;
@@ -167,7 +167,7 @@ impl<O: Copy + Eq> Waiter<O> {
         skipped
     }
 
-    /// Decides the next step when a round of the last attempt failed without finding a holder, so
+    /// Decides the next action when a round of the last attempt failed without finding a holder, so
     /// the lock may still be free.
     pub(super) fn prolong_last_attempt(
         &mut self,
@@ -175,52 +175,52 @@ impl<O: Copy + Eq> Waiter<O> {
         round: &FailedRound<'_, O>,
         was_suspended: bool,
         random: u64,
-    ) -> Step {
+    ) -> Action {
         match failure {
             RoundFailure::Split => self.resolve_split(round, random),
             RoundFailure::Queued if self.carries_ticket() && !was_suspended => {
-                Step::CheckQueue { grace: self.last_round.max(MIN_TIME_FOR_TURN) }
+                Action::CheckQueue { grace: self.last_round.max(MIN_TIME_FOR_TURN) }
             }
             RoundFailure::Unreachable if !self.retries.has_reconnected => {
                 self.retries.has_reconnected = true;
-                Step::Reconnect
+                Action::Reconnect
             }
-            _ => Step::GiveUp,
+            _ => Action::GiveUp,
         }
     }
 
-    /// The caller's turn has come during [`Step::CheckQueue`].
-    pub(crate) fn on_last_turn(&mut self, slot: usize) -> Step {
+    /// The caller's turn has come during [`Action::CheckQueue`].
+    pub(crate) fn on_last_turn(&mut self, slot: usize) -> Action {
         self.retries.turns_in_attempt += 1;
         self.slots.choose(slot);
-        Step::Round
+        Action::Round
     }
 
     /// Retries the last attempt after a split vote, until a holder is identified or the retries are
     /// used up.
-    fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
+    fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Action {
         let has_holder = self.retries.seen_owners.show_holder(self.slot(), round);
         if has_holder {
             return self.on_holder(round.ended, random);
         }
         if self.retries.split_retries == MAX_SPLIT_RETRIES {
-            return Step::GiveUp;
+            return Action::GiveUp;
         }
 
         self.retries.split_retries += 1;
         let pause =
             pause_after_split(self.retries.split_retries, self.last_round, self.policy.node_timeout, random);
-        Step::Backoff { until: round.ended.saturating_add(pause) }
+        Action::Backoff { until: round.ended.saturating_add(pause) }
     }
 
     /// Re-evaluates a split vote, because replies that arrived after the round was decided may
     /// reveal a holder.
-    pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
+    pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Action {
         let failure = classify_failure(votes, self.policy.quorum);
         if matches!(failure, RoundFailure::Held { .. }) {
             return self.on_holder(now, random);
         }
 
-        if self.policy.slots > 1 { Step::InspectSlots } else { Step::Round }
+        if self.policy.slots > 1 { Action::InspectSlots } else { Action::Round }
     }
 }

@@ -5,7 +5,7 @@
 //! If the first slot is taken, the client reads all slots, and asks for a free one. A waiter
 //! watches all slots, so a semaphore has at most 64.
 
-use super::{Prospect, Step, Waiter};
+use super::{Action, Prospect, Waiter};
 use crate::id::Instant;
 use crate::protocol::RoundFailure;
 
@@ -111,23 +111,23 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Handles a slot that turned out to be held. Inspects the slots if this attempt has any left
     /// to try, and otherwise ends the attempt.
-    pub(super) fn on_holder(&mut self, now: Instant, random: u64) -> Step {
+    pub(super) fn on_holder(&mut self, now: Instant, random: u64) -> Action {
         self.slots.mark_taken();
-        if self.slots.has_untried() { Step::InspectSlots } else { self.end_attempt(now, random) }
+        if self.slots.has_untried() { Action::InspectSlots } else { self.end_attempt(now, random) }
     }
 
     /// Chooses the slot for the next round from an inspection of all slots, or ends the attempt.
-    pub(crate) fn on_inspection(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
+    pub(crate) fn on_inspection(&mut self, states: &[SlotState], now: Instant, random: u64) -> Action {
         let has_free_slot = self.slots.choose_in(states, SlotState::Free, random);
         if has_free_slot {
-            return Step::Round;
+            return Action::Round;
         }
 
         // The last attempt must not report "busy" while a slot may be free.
         if self.is_last_attempt() {
             let has_unknown_slot = self.slots.choose_in(states, SlotState::Unknown, random);
             if has_unknown_slot {
-                return Step::Round;
+                return Action::Round;
             }
         }
 
@@ -138,10 +138,10 @@ impl<O: Copy + Eq> Waiter<O> {
         // Send at least one round in every attempt, because its replies distinguish an outage from
         // a held lock.
         self.slots.mark_all_taken();
-        Step::Round
+        Action::Round
     }
 
-    /// Records a failed round of [`Step::TakeSpare`].
+    /// Records a failed round of [`Action::TakeSpare`].
     pub(crate) fn on_spare_failure(&mut self, failure: RoundFailure) {
         self.slots.has_lost_spare = true;
 

@@ -16,11 +16,11 @@ fn begin(nodes: usize, slots: usize, max_retries: Option<u32>) -> Waiter<char> {
         node_timeout: Duration::from_millis(500),
         entry_lifetime: Some(Duration::from_millis(1_500)),
     });
-    assert_eq!(waiter.begin_attempt(|slot| slot > 0, RANDOM), Step::Round);
+    assert_eq!(waiter.begin_attempt(|slot| slot > 0, RANDOM), Action::Round);
     waiter
 }
 
-fn fail(waiter: &mut Waiter<char>, replies: &str, millis: u64) -> Step {
+fn fail(waiter: &mut Waiter<char>, replies: &str, millis: u64) -> Action {
     let votes = votes(replies);
     let round =
         FailedRound { votes: &votes, started: at(millis), ended: at(millis + 1), is_permanent: false };
@@ -29,14 +29,14 @@ fn fail(waiter: &mut Waiter<char>, replies: &str, millis: u64) -> Step {
 
 #[test]
 fn a_try_gives_up_at_once_on_a_holder() {
-    assert_eq!(fail(&mut begin(3, 1, Some(0)), "aa.", 0), Step::GiveUp);
+    assert_eq!(fail(&mut begin(3, 1, Some(0)), "aa.", 0), Action::GiveUp);
 }
 
 #[test]
 fn a_try_repeats_a_bounded_number_of_split_rounds() {
     let mut waiter = begin(3, 1, Some(0));
-    let steps = ('a'..='z').map(|owner| fail(&mut waiter, &format!("+{owner}!"), u64::from(owner) * 1_000));
-    assert_eq!(steps.take_while(|step| matches!(step, Step::Backoff { .. })).count(), 16);
+    let actions = ('a'..='z').map(|owner| fail(&mut waiter, &format!("+{owner}!"), u64::from(owner) * 1_000));
+    assert_eq!(actions.take_while(|action| matches!(action, Action::Backoff { .. })).count(), 16);
     assert_eq!(waiter.attempts(), 1);
 }
 
@@ -44,32 +44,32 @@ fn a_try_repeats_a_bounded_number_of_split_rounds() {
 fn an_owner_that_outlasts_the_node_timeout_is_a_holder() {
     let mut waiter = begin(3, 1, Some(0));
     for millis in [0, 500] {
-        assert!(matches!(fail(&mut waiter, "+a!", millis), Step::Backoff { .. }));
+        assert!(matches!(fail(&mut waiter, "+a!", millis), Action::Backoff { .. }));
     }
-    assert_eq!(fail(&mut waiter, "+a!", 502), Step::GiveUp);
+    assert_eq!(fail(&mut waiter, "+a!", 502), Action::GiveUp);
 }
 
 #[test]
 fn a_stale_key_on_a_minority_does_not_end_a_race() {
     let mut waiter = begin(3, 1, Some(0));
     fail(&mut waiter, "+ab", 0);
-    assert!(matches!(fail(&mut waiter, "+ac", 1_000), Step::Backoff { .. }));
+    assert!(matches!(fail(&mut waiter, "+ac", 1_000), Action::Backoff { .. }));
 }
 
 #[test]
 fn a_late_reply_that_shows_a_holder_saves_the_next_round() {
     let mut waiter = begin(4, 1, Some(0));
-    assert!(matches!(fail(&mut waiter, "aa..", 0), Step::Backoff { .. }));
-    assert_eq!(waiter.on_late_replies(&votes("aaa."), at(2), RANDOM), Step::GiveUp);
+    assert!(matches!(fail(&mut waiter, "aa..", 0), Action::Backoff { .. }));
+    assert_eq!(waiter.on_late_replies(&votes("aaa."), at(2), RANDOM), Action::GiveUp);
 }
 
 #[test]
 fn a_try_asks_for_every_slot_without_a_known_holder() {
     let mut waiter = begin(3, 4, Some(0));
     let states = [SlotState::Held, SlotState::Unknown, SlotState::Free, SlotState::Held];
-    for (step, slot) in [(Step::Round, 2), (Step::Round, 1), (Step::GiveUp, 1)] {
-        assert_eq!(fail(&mut waiter, "aa.", 0), Step::InspectSlots);
-        assert_eq!(waiter.on_inspection(&states, at(2), RANDOM), step);
+    for (action, slot) in [(Action::Round, 2), (Action::Round, 1), (Action::GiveUp, 1)] {
+        assert_eq!(fail(&mut waiter, "aa.", 0), Action::InspectSlots);
+        assert_eq!(waiter.on_inspection(&states, at(2), RANDOM), action);
         assert_eq!(waiter.slot(), slot);
     }
 }
@@ -85,7 +85,7 @@ fn queued_waiter_takes_the_lowest_free_slot() {
 #[test]
 fn a_try_waits_for_connections_once() {
     let mut waiter = begin(3, 1, Some(0));
-    assert_eq!([0, 1].map(|millis| fail(&mut waiter, "+!!", millis)), [Step::Reconnect, Step::GiveUp]);
+    assert_eq!([0, 1].map(|millis| fail(&mut waiter, "+!!", millis)), [Action::Reconnect, Action::GiveUp]);
 }
 
 #[test]
@@ -98,26 +98,26 @@ fn last_attempt_passes_the_queue_once_after_a_check() {
     let mut waiter = begin(3, 1, Some(1));
     waiter.begin_attempt(|_| false, RANDOM);
     assert!(waiter.carries_ticket());
-    assert!(matches!(fail(&mut waiter, "<<.", 0), Step::CheckQueue { .. }));
+    assert!(matches!(fail(&mut waiter, "<<.", 0), Action::CheckQueue { .. }));
 
     // A reader yields to a queued writer even without a ticket.
     waiter.pass_queue(0);
     assert!(!waiter.carries_ticket());
-    assert_eq!(fail(&mut waiter, "<<.", 30), Step::GiveUp);
+    assert_eq!(fail(&mut waiter, "<<.", 30), Action::GiveUp);
 }
 
 #[test]
 fn lost_turn_costs_no_retry_and_keeps_the_pause() {
     let mut waiter = begin(3, 1, Some(1));
     let pause = fail(&mut waiter, "aa.", 0);
-    assert_eq!(waiter.on_turn(Turn::Ready, 0, at(2), RANDOM), Step::Round);
+    assert_eq!(waiter.on_turn(Turn::Ready, 0, at(2), RANDOM), Action::Round);
     assert_eq!(fail(&mut waiter, "bb.", 2), pause);
     assert_eq!(waiter.attempts(), 1);
 }
 
 #[test]
 fn waiter_refreshes_its_entry_after_a_third_of_its_lifetime() {
-    assert_eq!(fail(&mut begin(3, 1, None), "<<.", 0), Step::AwaitTurn { refresh_at: at(501) });
+    assert_eq!(fail(&mut begin(3, 1, None), "<<.", 0), Action::AwaitTurn { refresh_at: at(501) });
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn the_round_after_an_outage_carries_no_ticket() {
     let mut waiter = begin(3, 1, None);
     fail(&mut waiter, "a!!", 0);
     assert!(!waiter.carries_ticket());
-    assert_eq!(fail(&mut waiter, "aa!", 10), Step::Attempt);
+    assert_eq!(fail(&mut waiter, "aa!", 10), Action::Attempt);
     assert!(waiter.carries_ticket());
 }
 
@@ -141,16 +141,16 @@ fn poller(max_retries: Option<u32>) -> Waiter<char> {
 fn caller_with_retries_keeps_its_pause_when_it_rejoins() {
     let mut waiter = poller(Some(5));
     waiter.begin_attempt(|_| false, RANDOM);
-    let Step::SleepOrRejoin { until } = fail(&mut waiter, "aa.", 100) else { panic!() };
+    let Action::SleepOrRejoin { until } = fail(&mut waiter, "aa.", 100) else { panic!() };
 
-    assert_eq!(waiter.rejoin(at(102), !RANDOM), Step::AwaitTurn { refresh_at: until });
+    assert_eq!(waiter.rejoin(at(102), !RANDOM), Action::AwaitTurn { refresh_at: until });
     assert!(waiter.carries_ticket());
     assert_eq!(waiter.attempts(), 2);
 }
 
 #[test]
 fn poller_behind_a_ticket_leaves_its_owner_time_for_a_poll() {
-    assert_eq!(fail(&mut poller(None), "<<.", 100), Step::Watch { poll_at: at(122) });
+    assert_eq!(fail(&mut poller(None), "<<.", 100), Action::Watch { poll_at: at(122) });
 }
 
 #[test]
@@ -158,8 +158,8 @@ fn split_vote_that_has_timed_out_is_not_taken_for_load() {
     let votes = votes("+a!");
     let round = FailedRound { votes: &votes, started: at(0), ended: at(500), is_permanent: false };
     for random in (1..10).map(|factor| RANDOM.wrapping_mul(factor)) {
-        let step = poller(None).on_failure(&round, random);
-        assert!(matches!(step, Step::Watch { poll_at } if poll_at <= at(1_000)), "{step:?}");
+        let action = poller(None).on_failure(&round, random);
+        assert!(matches!(action, Action::Watch { poll_at } if poll_at <= at(1_000)), "{action:?}");
     }
 }
 
@@ -204,30 +204,32 @@ fn waiter_overflows_once_full_queues_prevent_a_quorum() {
 fn a_waiter_behind_a_full_queue_backs_off_with_its_ticket() {
     let mut waiter = begin(3, 1, None);
     fail(&mut waiter, "<<.", 0);
-    let Step::AwaitCapacity { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else { panic!() };
+    let Action::AwaitCapacity { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else {
+        panic!()
+    };
     assert!((at(2_000)..=at(4_000)).contains(&poll_at) && waiter.carries_ticket());
 }
 
 #[test]
 fn waiter_for_a_permit_inspects_the_slots_after_it_has_moved_up() {
-    for (replies, step) in [("<<.", Step::InspectSlots), ("+a!", Step::Round)] {
+    for (replies, action) in [("<<.", Action::InspectSlots), ("+a!", Action::Round)] {
         let mut waiter = begin(3, 4, None);
         fail(&mut waiter, replies, 100);
-        assert_eq!(waiter.on_turn(Turn::Ready, 0, at(102), RANDOM), Step::Attempt);
-        assert_eq!(waiter.begin_attempt(|_| false, RANDOM), step);
+        assert_eq!(waiter.on_turn(Turn::Ready, 0, at(102), RANDOM), Action::Attempt);
+        assert_eq!(waiter.begin_attempt(|_| false, RANDOM), action);
     }
 }
 
 #[test]
 fn a_loser_polls_until_it_meets_one_holder_twice() {
     let mut waiter = Waiter::new(WaitPolicy { entry_lifetime: None, ..begin(3, 1, None).policy });
-    assert!(matches!(fail(&mut waiter, "aa.", 0), Step::Watch { .. }));
-    assert_eq!(waiter.on_notified(0, at(1), RANDOM), Step::Attempt);
+    assert!(matches!(fail(&mut waiter, "aa.", 0), Action::Watch { .. }));
+    assert_eq!(waiter.on_notified(0, at(1), RANDOM), Action::Attempt);
     for replies in ["bb.", "cc.", "+de", "eff"] {
-        assert!(matches!(fail(&mut waiter, replies, 2), Step::Sleep { .. }), "{replies}");
+        assert!(matches!(fail(&mut waiter, replies, 2), Action::Sleep { .. }), "{replies}");
     }
-    assert!(matches!(fail(&mut waiter, "ff.", 3), Step::Watch { .. }));
-    assert!(matches!(waiter.on_notified(0, at(4), RANDOM), Step::Sleep { .. }));
+    assert!(matches!(fail(&mut waiter, "ff.", 3), Action::Watch { .. }));
+    assert!(matches!(waiter.on_notified(0, at(4), RANDOM), Action::Sleep { .. }));
 }
 
 #[test]
@@ -236,11 +238,11 @@ fn a_waiter_that_expects_rivals_polls_first() {
     waiter.expect_rivals();
     waiter.begin_attempt(|_| false, RANDOM);
     for (replies, has_met_rivals) in [("aa.", false), ("bb.", true)] {
-        assert!(matches!(fail(&mut waiter, replies, 0), Step::Sleep { .. }));
+        assert!(matches!(fail(&mut waiter, replies, 0), Action::Sleep { .. }));
         waiter.begin_attempt(|_| false, RANDOM);
         assert_eq!(waiter.has_met_rivals(), has_met_rivals);
     }
-    assert!(matches!(fail(&mut waiter, "bb.", 1), Step::Watch { .. }) && !waiter.has_met_rivals());
+    assert!(matches!(fail(&mut waiter, "bb.", 1), Action::Watch { .. }) && !waiter.has_met_rivals());
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn acquire(terms: Terms, give_up_at: Option<Instant>) -> (LeaseMachine, Acquire)
 }
 
 fn apply(lease: &mut LeaseMachine, event: Event, millis: u64) -> Outcome {
-    lease.step(event, at(millis)).outcome
+    lease.handle(event, at(millis)).outcome
 }
 
 /// A lease that was granted at 0, after these events.
@@ -45,7 +45,7 @@ fn extend(lease: &mut LeaseMachine, length: Length, millis: u64) -> Extension {
 fn conclude(lease: &mut LeaseMachine, round: RoundId, vote: Vote, millis: u64) -> Actions {
     let vote = Some(Validated::assumed(vote));
     apply(lease, Event::Vote(VoteEvent { vote, ..grant_of(round, 0, None) }), millis);
-    lease.step(Event::Conclude { round, may_acquire: true }, at(millis))
+    lease.handle(Event::Conclude { round, may_acquire: true }, at(millis))
 }
 
 fn assert_renewal_ends_at(lease: &LeaseMachine, millis: u64) {
@@ -156,7 +156,7 @@ fn extension_revives_no_lost_lease() {
 #[test]
 fn cancelled_acquire_is_released_without_a_report() {
     let (mut lease, Acquire { round, .. }) = acquire(PLAIN, None);
-    let actions = lease.step(Event::Cancel(round), at(1));
+    let actions = lease.handle(Event::Cancel(round), at(1));
 
     assert_eq!(actions.requests, [NextRequest::Release { node: 0, unknown_until: None }]);
     assert_eq!(actions.change, None);
@@ -200,14 +200,14 @@ fn each_change_is_reported_once() {
         (Event::Drop, Some(Change::Ended { lost: None, held_since: at(2) }), true),
         (Event::Drop, None, false),
     ] {
-        let actions = lease.step(event, at(2));
+        let actions = lease.handle(event, at(2));
         assert_eq!(actions.change, change, "{event:?}");
         assert_eq!(actions.begins_release, begins_release, "{event:?}");
     }
 }
 
 fn idle() -> Actions {
-    held(PLAIN).step(Event::Tick, at(0))
+    held(PLAIN).handle(Event::Tick, at(0))
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn former_holder_gains_nothing_from_a_renewal() {
 #[test]
 fn expired_lease_is_not_handed_off() {
     let mut lease = held(Terms { ttl: Ttl::from_const(Duration::from_millis(50)), ..PLAIN });
-    assert_eq!(lease.step(Event::Offer { hold: 0 }, lease.lost_at()).outcome, Outcome::Refused);
+    assert_eq!(lease.handle(Event::Offer { hold: 0 }, lease.lost_at()).outcome, Outcome::Refused);
 }
 
 #[test]
@@ -360,7 +360,7 @@ fn unfenced_lease_serves_an_unfenced_waiter() {
 #[test]
 #[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
 #[should_panic = "a hold can get a token beyond the span"]
-fn each_step_checks_the_invariants() {
+fn each_event_checks_the_invariants() {
     let mut lease = held(PLAIN);
     lease.handoffs = Some(3);
     apply(&mut lease, Event::Tick, 0);

@@ -9,17 +9,17 @@ const ABANDON: Event = Event::AbandonStep(Duration::from_secs(2));
 fn after(terms: Terms, events: &[Event]) -> LeaseMachine {
     let mut lease = granted(terms, true, 0);
     for &event in [Event::Deliver].iter().chain(events) {
-        let _ = lease.step(event, at(0));
+        let _ = lease.handle(event, at(0));
     }
     lease
 }
 
 fn drop_releases(mut lease: LeaseMachine, millis: u64) -> bool {
-    !lease.step(Event::Drop, at(millis)).requests.is_empty()
+    !lease.handle(Event::Drop, at(millis)).requests.is_empty()
 }
 
 fn delay_release(mut lease: LeaseMachine, millis: u64) -> Outcome {
-    lease.step(Event::DelayRelease, at(millis)).outcome
+    lease.handle(Event::DelayRelease, at(millis)).outcome
 }
 
 /// The estimate for the first hold at time 0, on a store that counts in this unit.
@@ -67,7 +67,7 @@ fn delayed_release_ends_the_hold_but_not_the_lease() {
     let valid_until = lease.valid_until(0);
     let Extension { round, .. } = lease.extend(Length::FullTtl, &[None], DriftFactor::DEFAULT, at(1_000));
     for event in [Event::Vote(grant_of(round, 0, None)), Event::Conclude { round, may_acquire: true }] {
-        let _ = lease.step(event, at(1_000));
+        let _ = lease.handle(event, at(1_000));
     }
     assert!(lease.session().valid_until() > valid_until);
     assert_eq!(lease.valid_until(0), valid_until);
@@ -76,9 +76,9 @@ fn delayed_release_ends_the_hold_but_not_the_lease() {
 #[test]
 fn hold_that_has_expired_stays_lost_during_a_delayed_release() {
     let mut lease = after(PLAIN, &[]);
-    let _ = lease.step(ABANDON, at(9_000));
+    let _ = lease.handle(ABANDON, at(9_000));
 
-    assert_eq!(lease.step(Event::DelayRelease, at(10_000)).outcome, Outcome::Delayed(at(11_000)));
+    assert_eq!(lease.handle(Event::DelayRelease, at(10_000)).outcome, Outcome::Delayed(at(11_000)));
     assert_eq!(lease.end_of(0, at(10_000)), Some(End::Lost(LostReason::Expired)));
 }
 

@@ -14,10 +14,10 @@ fn held(nodes: usize, terms: Terms) -> LeaseMachine {
 
     let key = Some(KeyEffect::Key(Some(Incarnation::new(OLD))));
     for node in 0..nodes {
-        let _ = lease.step(Event::Vote(grant_of(round, node, key)), at(0));
+        let _ = lease.handle(Event::Vote(grant_of(round, node, key)), at(0));
     }
-    let _ = lease.step(Event::Conclude { round, may_acquire: true }, at(0));
-    let _ = lease.step(Event::Deliver, at(0));
+    let _ = lease.handle(Event::Conclude { round, may_acquire: true }, at(0));
+    let _ = lease.handle(Event::Deliver, at(0));
     lease
 }
 
@@ -30,7 +30,7 @@ fn renew(lease: &mut LeaseMachine, incarnation: u64, counter: u64) -> VoteEvent 
 }
 
 fn state_after(lease: &mut LeaseMachine, vote: VoteEvent) -> State {
-    let _ = lease.step(Event::Vote(vote), at(1));
+    let _ = lease.handle(Event::Vote(vote), at(1));
     lease.state()
 }
 
@@ -63,7 +63,7 @@ fn writer_is_a_rival_of_a_reader() {
 #[test]
 fn raised_token_is_no_rival() {
     let mut lease = held(1, PLAIN);
-    let _ = lease.step(Event::RaiseToken(FencingToken::new(20).unwrap()), at(0));
+    let _ = lease.handle(Event::RaiseToken(FencingToken::new(20).unwrap()), at(0));
 
     let vote = renew(&mut lease, RESTARTED, 20);
     assert_eq!(state_after(&mut lease, vote), State::Held);
@@ -89,9 +89,9 @@ fn lost_or_rejected_reply_hides_no_rival() {
 fn reply_to_a_cancelled_round_ends_the_lease_and_its_key_goes_with_the_guard() {
     let mut lease = held(1, PLAIN);
     let vote = renew(&mut lease, RESTARTED, TOP + 1);
-    let _ = lease.step(Event::Cancel(vote.round), at(1));
+    let _ = lease.handle(Event::Cancel(vote.round), at(1));
 
-    assert_eq!(lease.step(Event::Vote(vote), at(1)).requests.len(), 0);
+    assert_eq!(lease.handle(Event::Vote(vote), at(1)).requests.len(), 0);
     assert_eq!(lease.state(), SUPERSEDED);
-    assert_eq!(lease.step(Event::Drop, at(1)).requests.len(), 1);
+    assert_eq!(lease.handle(Event::Drop, at(1)).requests.len(), 1);
 }

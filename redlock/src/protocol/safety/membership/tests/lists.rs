@@ -128,14 +128,14 @@ fn markers_wait_only_for_a_roster_that_is_needed_and_may_exist() {
 #[test]
 fn roster_applies_while_all_nodes_are_in_quarantine() {
     let list = List::of(&[1, 2, 3].map(|server| quarantined(server, OURS)), ABZ);
-    assert_eq!(list.judge().steps, [Step::Wait, Step::Wait, STRANGER]);
+    assert_eq!(list.judge().actions, [Action::Wait, Action::Wait, STRANGER]);
 }
 
 #[test]
 fn provisional_node_votes_anywhere_but_is_confirmed_only_at_a_listed_address() {
-    for (roster, step) in [(ABC, Step::Confirm), (ABZ, Step::Rest)] {
+    for (roster, action) in [(ABC, Action::Confirm), (ABZ, Action::Rest)] {
         let judgement = List::with_third(provisional(3, OURS), roster).judge();
-        assert_eq!(judgement.steps[2], step);
+        assert_eq!(judgement.actions[2], action);
         assert_eq!(judgement.exclusions[2], None);
     }
 }
@@ -145,7 +145,7 @@ fn returned_server_with_another_max_ttl_gets_no_quarantine_of_ours() {
     let mut list = List::with_third(admitted(3, LONGER), ABC);
     list.history.observe(Incarnation::new(3));
     list.history.observe(Incarnation::new(4));
-    assert_eq!(list.judge().steps[2], Step::Wait);
+    assert_eq!(list.judge().actions[2], Action::Wait);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 use super::*;
 use crate::id::Stage;
 use crate::protocol::Trust;
-use crate::protocol::safety::restart::{MAX_TOKEN_SPAN, NodeSets, agree, steps};
+use crate::protocol::safety::restart::{MAX_TOKEN_SPAN, NodeSets, actions, agree};
 use crate::protocol::safety::tests::*;
 
 const SECOND: u64 = 1_000_000;
@@ -15,9 +15,9 @@ const OVERDUE: NodeTiming = NodeTiming { time: Some(UNTIL + 30 * SECOND), ..DUE 
 fn mark(first: MemoryStatus, third: MemoryStatus, timing: NodeTiming) -> Option<Mark> {
     let seen = observed(&[first, admitted(2, OURS), third]);
     let agreed = agree(OURS, &seen, NodeSets::Compared);
-    let steps = steps(&seen, agreed, NodeSets::Compared);
+    let actions = actions(&seen, agreed, NodeSets::Compared);
 
-    let judgement = Judgement { seen, agreed, steps, exclusions: vec![None; 3], mixed: None };
+    let judgement = Judgement { seen, agreed, actions, exclusions: vec![None; 3], mixed: None };
     Some(guard().next_mark(0, first, &judgement, timing, || FRESH)?.mark)
 }
 

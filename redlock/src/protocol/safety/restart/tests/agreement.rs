@@ -61,8 +61,8 @@ fn earlier_set_is_a_second_fleet_only_if_it_grants_in_another_fleet() {
         (admitted(1, OURS), earlier),
     ] {
         assert_eq!(
-            step(status, Agreed { ours: NEXT, marks: Some(NEXT) }, NodeSets::Compared),
-            Step::Foreign(mismatch)
+            action(status, Agreed { ours: NEXT, marks: Some(NEXT) }, NodeSets::Compared),
+            Action::Foreign(mismatch)
         );
     }
 }
