@@ -1,7 +1,7 @@
 //! Collects the evidence for [the rule](crate::protocol::safety::announced) that the server at the
 //! master's address must be the one that the sentinels monitor.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
@@ -44,12 +44,14 @@ pub(super) struct Description {
 }
 
 impl Description {
-    /// Parses the reply of the sentinel at `addresses`, which names `master`.
+    /// Parses the reply of the sentinel at `addresses`, which names `master`. `is_remote` says
+    /// whether an address belongs to another machine.
     pub(super) fn parse(
         frame: &Resp3Frame,
         master: &Endpoint,
         addresses: &[SocketAddr],
         asked_at: Instant,
+        is_remote: fn(IpAddr) -> bool,
     ) -> Option<Self> {
         let fields = reply::texts(frame)?;
         let value = |name| value_of(&fields, name);
@@ -60,8 +62,8 @@ impl Description {
 
         // Only the announced host counts. On the master's own machine, its name can resolve to a
         // loopback address too.
-        let is_remote_loopback = is_this_machine(&master.host)
-            && addresses.iter().all(|address| is_of_another_machine(address.ip()));
+        let is_remote_loopback =
+            is_this_machine(&master.host) && addresses.iter().all(|address| is_remote(address.ip()));
 
         let age = value("info-refresh").and_then(|age| age.parse().ok());
         Some(Self {
@@ -82,9 +84,13 @@ impl Description {
 }
 
 /// Whether the kernel denies that this is one of our own addresses. Nothing is sent.
-fn is_of_another_machine(ip: IpAddr) -> bool {
-    !ip.is_loopback()
-        && UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+pub(super) fn is_of_another_machine(ip: IpAddr) -> bool {
+    is_foreign(ip, |ip| UdpSocket::bind((ip, 0)).map(drop))
+}
+
+/// Whether `bind` fails because the address is not ours. Any other failure proves nothing.
+fn is_foreign(ip: IpAddr, bind: impl FnOnce(IpAddr) -> io::Result<()>) -> bool {
+    !ip.is_loopback() && bind(ip).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
 /// What is known about the servers at the master's address.
@@ -235,26 +241,54 @@ fn recognize_by(state: &NodeState, session: &Session, replies: &Replies) -> Reco
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
     use crate::backend::common::fixture::START;
 
+    /// An address that is reserved for documentation. Nothing is sent to it.
+    const REMOTE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+    const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
     #[test]
     fn only_an_announced_loopback_address_is_suspicious() {
-        // Nothing is sent to this address. It counts as ours if the kernel lets us bind any
-        // address.
-        let remote = SocketAddr::from(([192, 0, 2, 1], 26_379));
-        let local = SocketAddr::from(([127, 0, 0, 1], 26_379));
+        let remote = SocketAddr::new(REMOTE, 26_379);
+        let local = SocketAddr::new(LOOPBACK, 26_379);
         let frame = Resp3Frame::Array { data: Vec::new(), attributes: None };
 
         for (host, sentinel, expected) in [
-            ("127.0.0.1", remote, is_of_another_machine(remote.ip())),
-            ("localhost", remote, is_of_another_machine(remote.ip())),
-            ("127.0.0.1", local, false),
-            ("db1", remote, false),
+            ("127.0.0.1", &[remote][..], true),
+            ("localhost", &[remote], true),
+            ("127.0.0.1", &[local], false),
+            ("127.0.0.1", &[remote, local], false),
+            ("db1", &[remote], false),
         ] {
             let master = Endpoint { host: host.to_owned(), port: 6379 };
-            let description = Description::parse(&frame, &master, &[sentinel], START).unwrap();
-            assert_eq!(description.sighting(START).is_remote_loopback, expected, "{host} from {sentinel}");
+            let description =
+                Description::parse(&frame, &master, sentinel, START, |ip| ip == REMOTE).unwrap();
+            assert_eq!(description.sighting(START).is_remote_loopback, expected, "{host} from {sentinel:?}");
         }
+    }
+
+    #[test]
+    fn address_is_foreign_only_if_it_is_not_available() {
+        let fails = |kind: ErrorKind| move |_| Err(kind.into());
+
+        assert!(is_foreign(REMOTE, fails(ErrorKind::AddrNotAvailable)));
+        assert!(!is_foreign(REMOTE, fails(ErrorKind::PermissionDenied)));
+        assert!(!is_foreign(REMOTE, |_| Ok(())));
+        assert!(!is_foreign(LOOPBACK, fails(ErrorKind::AddrNotAvailable)));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn kernel_tells_our_addresses_from_others() {
+        assert!(!is_of_another_machine(LOOPBACK));
+        assert!(!is_of_another_machine(Ipv4Addr::UNSPECIFIED.into()));
+
+        // With this setting, the kernel binds any address, so each one counts as ours.
+        let setting = std::fs::read_to_string("/proc/sys/net/ipv4/ip_nonlocal_bind");
+        let binds_any_address = setting.is_ok_and(|setting| setting.trim() == "1");
+        assert_eq!(is_of_another_machine(REMOTE), !binds_any_address);
     }
 }
