@@ -111,6 +111,21 @@ fn doctor_names_files_that_were_left_as_root() {
 }
 
 #[test]
+fn offsets_that_were_left_as_root_refuse_a_user_and_keep_the_locks() {
+    let machine = Machine::new();
+    machine.user("./redlock run --at-least 30s a true").exits(0);
+
+    // The folder now looks like that of a container with this machine's clock.
+    let in_folder = "cd home/state/locks/clock-*-7";
+    machine.root("cd home/state/locks; folder=$(echo clock-*); mv $folder ${folder%-*}-7").exits(0);
+    machine.root(&format!("{in_folder}; printf '0 0 0 0' >offsets; chmod 600 offsets")).exits(0);
+    machine.user("./redlock run -n a true").exits(78).reports("/offsets");
+
+    machine.root(&format!("{in_folder}; chmod 644 offsets")).exits(0);
+    machine.user("./redlock run -n a true").exits(1);
+}
+
+#[test]
 fn private_var_tmp_gets_a_warning_in_pid_namespace() {
     // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user
     // an ordinary one.

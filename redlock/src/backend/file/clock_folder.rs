@@ -379,23 +379,6 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_offsets_are_refused() {
-        use std::os::unix::fs::PermissionsExt as _;
-
-        // Root can read every file.
-        if rustix::process::geteuid().is_root() {
-            return;
-        }
-
-        let root = TempDir::new().unwrap();
-        let user = in_namespace(&root, 7, 0);
-        fs::set_permissions(user.folder.path.join(OFFSETS), fs::Permissions::from_mode(0o000)).unwrap();
-
-        let failure = find_as(&root, &Machine::with_offset(7, 60)).err().unwrap();
-        assert_eq!(failure.kind, NodeErrorKind::Denied);
-    }
-
-    #[test]
     fn canary_is_removed_from_a_directory_in_use() {
         let root = TempDir::new().unwrap();
         let _first = in_namespace(&root, 7, 0);
