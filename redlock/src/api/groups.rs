@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use crate::api::lock::Lock;
 use crate::api::locks::{Locks, ShutdownReport};
-use crate::compact::join_all;
 
 pub use error::GroupsError;
+use futures::future::join_all;
 use rendezvous::GroupHash;
 pub use source::LockSource;
 

@@ -5,13 +5,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, select_all};
+use futures::future::{BoxFuture, join_all, select_all, try_join_all};
 use smallvec::{SmallVec, smallvec};
 
 use crate::api::cancel::is_cutting_short;
 use crate::api::error::AcquireError;
 use crate::api::lock::conflicts::warn_of_risk_margin;
-use crate::compact::{join_all, precompiled, shareable, try_join_all};
+use crate::compact::{precompiled, shareable};
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::engine::hold::lease_guard::LeaseGuard;
@@ -537,7 +537,7 @@ impl LockGuard {
             self.share_outage();
             let releases =
                 self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
-            let results = shareable(join_all(releases)).await;
+            let results = shareable(Box::pin(join_all(releases))).await;
             combine_releases(results)
         })
     }

@@ -12,10 +12,9 @@ mod register;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use tokio::sync::oneshot;
 
-use crate::compact::join_all;
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
 use crate::protections::Protections;

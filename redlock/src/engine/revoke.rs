@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::{join_all, sort_few};
+use futures::future::join_all;
+
 use crate::engine::core::ClientState;
 use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
@@ -290,7 +291,7 @@ impl Target {
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();
 
         // A quorum is possible again as soon as fewer than `blocking` tombstones are left.
-        sort_few(&mut left);
+        left.sort_unstable();
         left.into_iter().nth_back(seen.quorum.blocking() - 1)
     }
 

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use super::{AcquireError, RunError};
-use crate::compact::sort_few;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::LockName;
 use crate::node::RefusalReason;
@@ -148,7 +147,7 @@ fn free_in(nodes: &[NodeReport]) -> Option<Duration> {
 
     // With a quorum of N, the lock is free once the N earliest expiries have passed.
     let mut left: Vec<Duration> = nodes.iter().filter_map(node_free_in).collect();
-    sort_few(&mut left);
+    left.sort_unstable();
     let wait = *left.get(size - 1)?;
 
     // If the lock is already free, the time is unknown: another waiter may be about to take it, and

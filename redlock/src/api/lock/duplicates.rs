@@ -7,7 +7,6 @@ use futures::future::BoxFuture;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::compact::sort_few;
 use crate::engine::core::ClientState;
 use crate::engine::hold::local_queue::LockKind;
 use crate::engine::query::inspect::inspect;
@@ -74,7 +73,7 @@ impl Lock {
 
 fn sorted_addresses(client: &ClientState) -> Vec<&str> {
     let mut addresses: Vec<&str> = client.driver.nodes().iter().map(|node| node.address()).collect();
-    sort_few(&mut addresses);
+    addresses.sort_unstable();
     addresses
 }
 

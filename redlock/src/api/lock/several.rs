@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
 use super::Lock;
 use super::ordered::Ordered;
 use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::compact::join_all;
 use crate::engine::acquire::pipeline::acquire_pipelined;
 use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;

@@ -6,12 +6,12 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, join_all};
 
 use super::dial::Dialer;
 use super::endpoint::Endpoint;
 use super::failure::Failure;
-use crate::compact::{boxed, join_all};
+use crate::compact::boxed;
 use crate::env::lock;
 use crate::node::{Code, Finding, NodeErrorKind, Severity};
 use crate::protections::Protections;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
-use futures::future::{join, join3};
+use futures::future::{join, join_all, join3};
 
 use super::failure::{Failure, NO_SPACE, Result, reply_within};
 use super::identity::{Origin as _, unless_denied};
@@ -15,7 +15,6 @@ use crate::backend::common::addresses::STRAY_ADVICE;
 use crate::backend::common::diagnosis;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::common::version_numbers;
-use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::{
     Code, Effect, Examination, Expiring, Finding, Identity, NodeErrorKind, unreachable_advice,

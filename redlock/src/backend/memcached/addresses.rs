@@ -3,14 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
 use super::clock::Process;
 use super::link::{ServerId, identify};
 use super::shard::Shard;
 use crate::backend::common::addresses::{Wording, compare_all};
 use crate::backend::common::failure::Failure;
-use crate::compact::join_all;
 use crate::node::Finding;
 use crate::protocol::safety::addresses::StoreIdentity;
 

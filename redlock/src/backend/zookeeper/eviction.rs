@@ -7,12 +7,12 @@
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use zookeeper_client::{Client, Error};
 
 use super::paths::NamePaths;
 use super::queue::{WOKEN_TIMEOUT, next_event, waiters_ahead};
 use crate::backend::common::task::{sleep, within};
-use crate::compact::try_join_all;
 use crate::env::Env;
 
 /// The pause before each check. If the queue moves faster than this, eviction sends no requests.

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use futures::future::{FutureExt as _, pending};
+use futures::future::{FutureExt as _, join_all, pending};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 
@@ -25,7 +25,6 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::silence::{self, Ttls};
 use crate::backend::common::task::{sleep, within};
-use crate::compact::join_all;
 use crate::env::lock;
 use crate::id::Ttl;
 use crate::node::{Cause, NodeErrorKind};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 
 use super::candidate::{Candidate, Opener};
@@ -22,7 +22,6 @@ use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, until};
-use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::history::Ensemble;

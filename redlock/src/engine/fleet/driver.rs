@@ -9,7 +9,6 @@ use tokio::sync::Notify;
 use super::connecting::Outages;
 use super::voting::checked_processes::Checks;
 use super::voting::replies::Duplicates;
-use crate::compact::sort_few;
 use crate::engine::dispatch::Dispatcher;
 use crate::engine::fleet::readiness::{ObstacleKind, Usage};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
@@ -231,7 +230,7 @@ impl Driver {
         }
 
         let times = &mut buffer[..count];
-        sort_few(times);
+        times.sort_unstable();
         times.get(count / 2).copied().unwrap_or(0)
     }
 

@@ -13,7 +13,6 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::sort_few;
 use crate::node::{MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 pub(crate) use prediction::{FleetSnapshot, NodeSnapshot, Usage};
@@ -165,7 +164,7 @@ impl Readiness {
         waits.extend(self.waits_of_unhindered());
 
         // A quorum of n nodes is ready after the n-th shortest wait.
-        sort_few(&mut waits);
+        waits.sort_unstable();
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::join_all;
+use futures::future::join_all;
+
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::join_all;
 
 use super::query::{MAX_CONCURRENT_READS, names_on};
 use super::{PeriodError, Register};
-use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;
 use crate::node::{NodeError, PeriodScope};

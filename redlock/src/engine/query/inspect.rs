@@ -14,7 +14,6 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::sort_few;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::{RejectedReply, ReplyStatus};
 use crate::id::LockName;
@@ -153,7 +152,7 @@ impl LockView {
             return Some(0);
         }
 
-        sort_few(&mut counts);
+        counts.sort_unstable();
         Some(counts[(counts.len() - 1) / 2])
     }
 

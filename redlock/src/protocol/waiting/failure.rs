@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use crate::compact::sort_few;
 use crate::protocol::Quorum;
 
 /// One node's vote in an acquire, with the details that decide how to wait. `O` identifies an
@@ -62,7 +61,7 @@ pub(crate) fn classify_failure<O: Copy + Eq>(votes: &[AcquireVote<O>], quorum: Q
 
     // The lock is free once a quorum of these keys has expired.
     let mut remaining: Vec<Duration> = refusals(votes).filter_map(|(_, remaining)| remaining).collect();
-    sort_few(&mut remaining);
+    remaining.sort_unstable();
     RoundFailure::Held { remaining: remaining.get(quorum.size() - 1).copied() }
 }
 

@@ -23,7 +23,6 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::absences::Absences;
-use crate::compact::sort_few;
 use crate::id::{Instant, LockName, nanos};
 use crate::protocol::Quorum;
 use outbox::Outbox;
@@ -367,7 +366,7 @@ impl<T> Flow<T> {
     ) -> Option<V> {
         let eligible = self.nodes.iter().filter(|node| is_eligible(node));
         let mut values: SmallVec<[V; 8]> = eligible.map(|node| value(&node.outbox)).collect();
-        sort_few(&mut values);
+        values.sort_unstable();
 
         let lowest_in_best_quorum = values.len().checked_sub(self.quorum.size())?;
         Some(values[lowest_in_best_quorum])

@@ -12,7 +12,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("protections", &[]),
     ("id", &[]),
     ("env", &["id"]),
-    ("protocol", &["compact", "protections", "id"]),
+    ("protocol", &["protections", "id"]),
     ("node", &["protections", "id"]),
     ("telemetry", &["id", "env", "protocol", "node"]),
     ("backend", &["compact", "protections", "id", "env", "node", "telemetry"]),

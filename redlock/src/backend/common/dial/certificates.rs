@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, Weak};
 
+use futures::future::join_all;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -13,7 +14,6 @@ use super::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::tls::{Tls, TlsServer, handshake};
-use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::{Diagnosis, Expiring, Finding, Forecast, Hazard, Level};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use futures::future::{join, pending, select, select_all};
+use futures::future::{join, join_all, pending, select, select_all};
 
 use super::identity::MemberIdentity;
 use super::map::{SlotMap, View};
@@ -14,7 +14,6 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, max_pause};
 use crate::backend::common::task::sleep;
 use crate::backend::redis::RedisNode;
-use crate::compact::join_all;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;

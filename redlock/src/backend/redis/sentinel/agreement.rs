@@ -3,6 +3,7 @@
 
 use std::sync::Mutex;
 
+use futures::future::join_all;
 use tokio::sync::Notify;
 
 use super::{Naming, Replies, Wait, claims, query_all, query_one};
@@ -10,7 +11,6 @@ use crate::backend::common::addresses::{StrayLog, Wording};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::session::state::NodeState;
-use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::Agreement;

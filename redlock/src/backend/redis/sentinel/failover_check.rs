@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::{join, join_all};
 
 use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
@@ -18,7 +18,6 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
-use crate::compact::join_all;
 use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, pending};
+use futures::future::{BoxFuture, join, join_all, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
@@ -19,7 +19,7 @@ use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
-use crate::compact::{boxed, join_all};
+use crate::compact::boxed;
 use crate::node::Cause;
 use crate::protocol::safety::failover::Gap;
 use crate::protocol::safety::failover::suspect::{Inquiry, SentinelReport};

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use fred::bytes_utils::Str;
-use futures::future::{BoxFuture, join};
+use futures::future::{BoxFuture, join, try_join_all};
 
 use super::marker::Marker;
 use super::state::NodeState;
@@ -24,7 +24,6 @@ use crate::backend::redis::codec::scripts::{Hashes, Script, ScriptInputs, hash_o
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
-use crate::compact::try_join_all;
 use crate::node::NodeErrorKind;
 
 /// The text of `echo.lua`. It is not bound to a server process, because it never grants a lock.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Obstacle, ObstacleKind};
-use crate::compact::sort_few;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
@@ -124,7 +123,7 @@ impl FleetSnapshot {
             }
         }
 
-        sort_few(&mut deadlines);
+        deadlines.sort_unstable();
         deadlines
     }
 

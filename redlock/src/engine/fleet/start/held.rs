@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
-use futures::future::{Either, select};
+use futures::future::{Either, join_all, select};
 
-use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};

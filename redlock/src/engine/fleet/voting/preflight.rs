@@ -9,9 +9,8 @@ mod restart;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
-use crate::compact::{join_all, sort_few_by_key};
 use crate::engine::dispatch::reply_within;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::engine::settings::Settings;
@@ -217,7 +216,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let env = &driver.env;
         let nodes = driver.nodes();
         let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
-        sort_few_by_key(&mut probes, |&(node, _)| node);
+        probes.sort_unstable_by_key(|&(node, _)| node);
         let identities = probes.into_iter().map(|(_, reply)| reply).collect();
         let (examined, costs) = examine(env, nodes, identities, criteria).await;
         let outlooks = examined.iter().map(|node| Outlook::of(node, &examined, criteria)).collect();

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::compact::sort_few;
 use crate::engine::hold::holder::Holder;
 use crate::engine::hold::lease::Hold;
 use crate::id::FencingToken;
@@ -106,7 +105,7 @@ impl Holding {
 /// The value at index `n` in descending order.
 fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<T> {
     let mut all: Vec<T> = all.collect();
-    sort_few(&mut all);
+    all.sort_unstable();
     all.into_iter().rev().nth(n)
 }
 

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use super::{Holding, LockView};
-use crate::compact::sort_few_by_key;
 use crate::node::{Inspection, OwnerId, ReaderEntry};
 
 impl LockView {
@@ -14,7 +13,7 @@ impl LockView {
         let confirmed =
             self.named_readers().filter(|&reader| self.votes_of_reader(reader) >= self.quorum.size());
         let mut readers: Vec<Holding> = confirmed.map(|reader| self.describe_reader(reader)).collect();
-        sort_few_by_key(&mut readers, |reader| (reader.is_revoked, Reverse(reader.held_for)));
+        readers.sort_by_key(|reader| (reader.is_revoked, Reverse(reader.held_for)));
         readers
     }
 

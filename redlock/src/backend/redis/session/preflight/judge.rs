@@ -10,7 +10,6 @@ use super::{Readings, aof, findings};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::{IO_THREADS, REPAIR_LIMIT, dropped_commands};
-use crate::compact::sort_few;
 use crate::id::Readable;
 use crate::node::{
     Cause, Code, Examination, Finding, Forecast, Level, NodeErrorKind, Severity, is_this_machine,
@@ -109,7 +108,7 @@ fn checks<'a>() -> Vec<Check<'a>> {
 /// The settings that any check reads, each of them once.
 pub(super) fn needed_settings() -> Vec<&'static str> {
     let mut names: Vec<_> = checks().into_iter().flat_map(|(_, settings)| settings).copied().collect();
-    sort_few(&mut names);
+    names.sort_unstable();
     names.dedup();
     names
 }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use futures::future::join_all;
+
 use super::judge::{self, Unread};
 use super::query;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::transport::connection::Connection;
-use crate::compact::join_all;
 
 /// The value of each setting that a check has asked for, or the reason why it could not be read.
 #[derive(Debug)]

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, Severity, offsets};
-use crate::compact::{sort_few, sort_few_by_key};
 use crate::engine::fleet::voting::rejection;
 use crate::node::{
     ClockReading, Code, Detail, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
@@ -322,7 +321,7 @@ impl MedianClock {
             return None;
         }
 
-        sort_few_by_key(&mut clocks, ClockReading::middle);
+        clocks.sort_unstable_by_key(ClockReading::middle);
         Some(Self { median: clocks[clocks.len() / 2] })
     }
 
@@ -348,7 +347,7 @@ impl MedianClock {
 /// Compares the median round trip with the node timeout. `None` if no round trip was measured.
 fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<Finding> {
     let mut round_trips = examination.round_trips.clone();
-    sort_few(&mut round_trips);
+    round_trips.sort_unstable();
     let median = *round_trips.get(round_trips.len() / 2)?;
 
     let timeout = criteria.node_timeout;
