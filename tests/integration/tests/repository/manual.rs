@@ -12,7 +12,7 @@ use redlock_testkit::markdown::{self, code};
 use crate::layers::sources;
 
 /// The pages outside `docs/`.
-const OTHER_PAGES: [&str; 15] = [
+const OTHER_PAGES: [&str; 18] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
@@ -25,6 +25,9 @@ const OTHER_PAGES: [&str; 15] = [
     "tests/bench/load.md",
     "tests/bench/loopback.md",
     "tests/chaos/README.md",
+    "tests/compat/README.md",
+    "tests/compat/breaks/README.md",
+    "tests/compat/formats/README.md",
     "tests/drills/README.md",
     "tests/kit/README.md",
     "tests/simulation/README.md",

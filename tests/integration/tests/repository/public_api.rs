@@ -80,7 +80,7 @@ fn types_of_nodes_have_their_traits() {
         Value Clone Eq Display Hash: Description;
         Value Clone Eq Error: NodeError;
         Value Copy: MarkRequest;
-        Value Copy Eq: ClockReading, Durability, Effect, Fence, LateRequests, Mark, Marker, MemoryStatus,
+        Value Copy Eq: ClockReading, Durability, Effect, Fence, LateRequests, Mark, Marker, MemoryStatus, PeriodScope,
             NodeErrorKind, NodeSetConfig, Raise, Released, Stage;
         Value Copy Eq Default: Abilities;
         Value Copy Eq Error: RefusalReason;
