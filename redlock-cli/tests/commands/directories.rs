@@ -125,6 +125,17 @@ fn offsets_that_were_left_as_root_refuse_a_user_and_keep_the_locks() {
     machine.user("./redlock run -n a true").exits(1);
 }
 
+#[cfg(feature = "metrics")]
+#[test]
+fn user_writes_relative_files_below_a_folder_that_was_made_as_root() {
+    let machine = Machine::new();
+    machine.root("install -d -o 65534 private/work; cp redlock private/work").exits(0);
+
+    let as_user = "setpriv --reuid 65534 --regid 65534 --clear-groups";
+    let elect = "./redlock elect --health-file health --metrics-file metrics.prom a true";
+    machine.root(&format!("cd private/work; {as_user} {elect}; test -s metrics.prom")).exits(0);
+}
+
 #[test]
 fn private_var_tmp_gets_a_warning_in_pid_namespace() {
     // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user
