@@ -100,9 +100,9 @@ pub enum BuildError {
     /// configuration.
     #[error(
         "{node} has the prefix {of_node:?} in its own configuration, but LocksBuilder::prefix is {of_builder:?}, \
-         which applies only to nodes(). If clients already lock on this node, keep their keys: remove that call, \
-         or move its prefix into the configurations of the other nodes. Otherwise set {of_builder:?} in this \
-         node's configuration (such as RedisConfig::prefix, or prefix in the file)"
+         which applies only to nodes(). To keep the keys of running clients, remove that call and give each node \
+         from nodes() a configuration with the prefix {of_builder:?} (such as RedisConfig::prefix). To use \
+         {of_builder:?} on this node too, stop all its clients first, and set it in the node's configuration"
     )]
     #[non_exhaustive]
     PrefixConflict {

@@ -219,7 +219,7 @@ fn builder_prefix_that_differs_from_a_nodes_own_is_refused() {
     );
 
     for (builder, own) in [
-        (patient().redis(config.clone()), "redlock"),
+        (patient().redis(config), "redlock"),
         (patient().file(FileConfig::new(server.directory().join("locks"))), "redlock"),
         (file.unwrap().into_builder().unwrap(), "due:lock"),
     ] {
@@ -227,15 +227,25 @@ fn builder_prefix_that_differs_from_a_nodes_own_is_refused() {
         let BuildError::PrefixConflict { of_node, of_builder, .. } = &error else { panic!("{error}") };
         assert_eq!([of_node, of_builder], [own, "billing"]);
     }
+}
 
-    // Each remedy in the error works.
-    for (builder, key) in [
-        (patient().redis(config.clone()), "redlock:invoice"),
-        (patient().redis(config.prefix("billing")).prefix("billing"), "billing:invoice"),
+#[test]
+fn remedies_for_a_prefix_conflict_give_the_promised_keys() {
+    let fleet = RedisFleet::start(2).unwrap();
+    let urls = fleet.admin_urls();
+    let [listed, configured] = [0, 1].map(|node| RedisConfig::from_url(&urls[node]).unwrap());
+    let with_url = || patient().nodes([&urls[0]]).prefix("billing");
+    refused(with_url().redis(configured.clone()));
+
+    for (builder, keys) in [
+        (patient().redis(listed.prefix("billing")).redis(configured.clone()), ["billing:job", "redlock:job"]),
+        (with_url().redis(configured.prefix("billing")), ["billing:job", "billing:job"]),
     ] {
         let locks = block_on(builder.init()).unwrap();
-        let guard = block_on(locks.lock("invoice").acquire()).unwrap();
-        assert!(server.command(&["GET", key]).unwrap().text().is_some(), "{key}");
+        let guard = block_on(locks.lock("job").acquire()).unwrap();
+        for (server, key) in fleet.iter().zip(keys) {
+            assert!(server.command(&["GET", key]).unwrap().text().is_some(), "{key}");
+        }
         block_on(guard.release()).unwrap();
     }
 }
