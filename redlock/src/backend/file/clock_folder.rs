@@ -31,9 +31,6 @@ pub(super) struct Folders {
     /// The folder for this process's clock. It may not exist yet.
     pub(super) own: PathBuf,
     /// The other folders that begin like a clock's, and that no process uses.
-    ///
-    /// This must include `clock-canary`. While that exists, a client that shares the directory
-    /// during a rolling upgrade may rename our folder.
     abandoned: Vec<PathBuf>,
     pub(super) stamp: Stamp,
 }
@@ -55,7 +52,20 @@ const STAMP: &str = "boot";
 /// The name of the file with the offsets of the folder's clock.
 const OFFSETS: &str = "offsets";
 
+/// The name of an empty folder, which counts as abandoned. While it exists, a client that shares
+/// the directory during a rolling upgrade may rename our folder.
+const CANARY: &str = "clock-canary";
+
 impl Folders {
+    /// Keeps others from renaming our folder. This is for a query, which leaves the other abandoned
+    /// folders alone.
+    pub(super) fn remove_canary(&self, root: &Folder) {
+        if let Some(canary) = self.abandoned.iter().find(|name| name.as_os_str() == CANARY) {
+            // A query holds no lock, so a rename would only interrupt it.
+            let _ = root.remove(canary);
+        }
+    }
+
     /// Removes the folders of other clocks, and then opens our own folder, creating and stamping it
     /// as needed.
     pub(super) fn prepare(&self, root: &Folder, machine: &Machine) -> Result<Folder> {
@@ -383,10 +393,12 @@ mod tests {
         let root = TempDir::new().unwrap();
         let _first = in_namespace(&root, 7, 0);
         let canary = root.path().join("clock-canary");
-        fs::create_dir(&canary).unwrap();
 
-        let _second = in_namespace(&root, 7, 0);
-        assert!(!canary.exists());
+        for access in [Access::Write, Access::Read] {
+            fs::create_dir(&canary).unwrap();
+            let _second = open_as(&root, &Machine::with_offset(7, 0), access).unwrap();
+            assert!(!canary.exists());
+        }
     }
 
     #[test]

@@ -130,7 +130,10 @@ impl OpenDirectory {
         let _lock = root.lock()?;
         let folders = clock_folder::find(&root, &machine, file_system)?;
         let folder = match access {
-            Access::Read => complete_folder(&root, &folders)?,
+            Access::Read => {
+                folders.remove_canary(&root);
+                complete_folder(&root, &folders)?
+            }
             Access::Write => Some(folders.prepare(&root, &machine)?),
         };
         let Some(folder) = folder else { return Ok(None) };
