@@ -81,8 +81,9 @@ impl From<NodeSetError> for CliError {
     fn from(error: NodeSetError) -> Self {
         match error {
             NodeSetError::Build(error) => BuildError::into(error),
-            NodeSetError::StillServing { .. } | NodeSetError::TooFew { .. } => {
-                Self::Unavailable(error.to_string())
+            NodeSetError::StillServing { .. } => Self::Unavailable(error.to_string()),
+            NodeSetError::TooFew { ref nodes, .. } => {
+                Self::Unavailable(exit::with_hints(error.to_string(), nodes))
             }
             error => Self::Misconfigured(error.to_string()),
         }

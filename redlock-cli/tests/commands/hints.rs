@@ -49,7 +49,9 @@ fn advice_on_a_client_certificate_works_with_a_list() {
     let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
 
     run_until(redlock(["doctor", "--nodes", &url]).env("REDLOCK_CA_FILE", &ca), HINT);
-    for command in [&["wait"][..], &["init", "--yes"], &["list"], &["elect", "job", "true"]] {
+    let spare = RedisServer::start().unwrap();
+    let add = ["nodes", "add", &spare.url(), "--step", "1", "--yes"];
+    for command in [&["wait"][..], &["init", "--yes"], &["list"], &["elect", "job", "true"], &add] {
         run_until(redlock(command).env("REDLOCK_NODES", &url).env("REDLOCK_CA_FILE", &ca), HINT);
     }
     let failure =

@@ -42,6 +42,7 @@ codes! {
     LOOK_ALIKE_CHARACTER = "look-alike-character",
     NODE_SET_CONFLICT = "node-set-conflict",
     NO_QUORUM = "no-quorum",
+    NO_RESTART_GUARD = "no-restart-guard",
     PENDING_CHANGE = "pending-change",
     REFUSES_WRITES = "refuses-writes",
     SAME_SERVER = "same-server",

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use redlock::{NodeSetChange, NodeSetError};
 
-use crate::exit::CliError;
+use crate::exit::{self, CliError};
 use crate::output;
 use crate::prompt::confirm;
 
@@ -16,9 +16,10 @@ pub(super) async fn run(change: &NodeSetChange, yes: bool) -> Result<ExitCode, C
     );
     confirm(yes, &question, "give --yes if no other `redlock nodes` command is running")?;
     let was_planned = change.abandon().await.map_err(|error| match error {
-        NodeSetError::TooFew { .. } => CliError::Unavailable(format!(
-            "{error}; start each node and try again, or declare it permanently gone (--gone HOST:PORT)"
-        )),
+        NodeSetError::TooFew { ref nodes, .. } => {
+            let advice = "start each node and try again, or declare it permanently gone (--gone HOST:PORT)";
+            CliError::Unavailable(exit::with_hints(format!("{error}; {advice}"), nodes))
+        }
         error => error.into(),
     })?;
 

@@ -11,6 +11,9 @@ use crate::output;
 use crate::readiness::is_foreign;
 use crate::source::Source;
 
+/// The findings that concern a change of the node set.
+const SHOWN_FINDINGS: [&str; 3] = [codes::NODE_SET_CONFLICT, codes::PENDING_CHANGE, codes::NO_RESTART_GUARD];
+
 /// Show the active node list and the progress of any change
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -41,7 +44,7 @@ impl Args {
 
         let report = builder.preflight(&nodes).await?;
         for finding in report.findings().iter() {
-            if [codes::NODE_SET_CONFLICT, codes::PENDING_CHANGE].contains(&finding.code()) {
+            if SHOWN_FINDINGS.contains(&finding.code()) {
                 let advice = finding.advice().unwrap_or_default();
                 output::line(format_args!("{}: {}; {advice}", finding.severity(), finding.text()));
             }
