@@ -282,7 +282,6 @@ impl fmt::Display for Holders<'_> {
 ///
 /// | error | exit code of `redlock run` | what has happened | what to do |
 /// |---|---|---|---|
-/// | `Overloaded` | 69 | The process requests more locks than it can acquire in time | Request fewer at once, or wait longer |
 /// | `InvalidPeriod` | 64 | The period is not 10 ms to 365 days | Correct the call |
 /// | `PeriodNotExclusive` | 64 | A shared lock has a period | Take the lock exclusively |
 /// | `PeriodUnsupported` | - | A custom node keeps no period records | Implement `Node::period`, or use a built-in store |

@@ -140,7 +140,10 @@ impl NodeWrapper for Watched {
     /// Hides that the table is in this process: it stands for a server.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let evicts = || Finding::new("eviction", Severity::Error, "evicts locks when its memory is full");
+            let evicts = || {
+                Finding::new("eviction", Severity::Error, "evicts locks when its memory is full")
+                    .with_advice("set maxmemory-policy to noeviction there")
+            };
             let mut examination = if self.ledger.now().scene.evicts(self.index) {
                 Examination::new(vec![evicts()])
             } else {

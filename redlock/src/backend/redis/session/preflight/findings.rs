@@ -173,6 +173,16 @@ impl fmt::Display for Bytes {
 }
 
 #[test]
+fn control_characters_from_a_server_are_escaped() {
+    let evil = "\u{1b}[2J";
+    for (finding, count) in [(evicts(evil, Some(1)), 1), (syncs_late(evil), 1), (not_permitted(evil, &[]), 2)]
+    {
+        let text = finding.to_string();
+        assert_eq!(text.matches("\\u{1b}").count(), count, "{text}");
+    }
+}
+
+#[test]
 fn advice_is_the_command_that_grants_missing_permissions() {
     let missing = ["SET", "SCRIPT LOAD", "SET on keys a:*", "GET on keys a:*"].map(str::to_owned);
     assert_eq!(not_permitted("locker", &missing).advice(), Some("ACL SETUSER locker +set +script|load ~a:*"));

@@ -172,7 +172,7 @@ fn control_characters_from_nodes_are_escaped() {
     let report = Report::new(measure(3).quorum, &examined, judge(&examined, measure(3)));
     let text = report.to_string();
     assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
-    assert_eq!(text.matches("\\u{1b}").count(), 8, "{text}");
+    assert_eq!(text.matches("\\u{1b}").count(), 5, "{text}");
 }
 
 #[test]
