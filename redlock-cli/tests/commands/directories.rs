@@ -1,5 +1,4 @@
-//! Directories of locks that root shares with a service user, and `--local` in a private
-//! `/var/tmp`.
+//! Directories of locks that root shares with a service user, and the places that `--local` uses.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -149,4 +148,40 @@ fn private_var_tmp_gets_a_warning_in_pid_namespace() {
     command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", script]);
     let ran = finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/")).exits(0);
     assert_eq!(ran.reports("has a private /var/tmp").reports("--nodes file:///").stdout, "");
+}
+
+/// Runs a script with an empty `/run/lock` of this mode, and an empty `/var/tmp`. `job` runs a daily
+/// job as an ordinary user, and `reboot` empties `/run/lock`.
+fn with_run_lock(mode: &str, script: &str) -> Finished {
+    // The program stays open, because it may lie below /var/tmp.
+    let script = format!(
+        r#"exec 3<"$0"; mount -t tmpfs none /var/tmp
+        reboot() {{ mount -t tmpfs -o mode={mode} none /run/lock; }}
+        redlock() {{ unshare --user --map-user=1000 /proc/self/fd/3 "$@"; }}
+        job() {{ redlock run "$@" --once-per 20h -E 0 nightly echo ran; }}
+        reboot; {script}"#
+    );
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &script]);
+    finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
+}
+
+#[test]
+fn local_period_below_run_lock_is_refused() {
+    let ran = with_run_lock("1777", "redlock run --local nightly echo plain; job --local").exits(78);
+    let ran = ran.reports("/run/lock/redlock-1000").reports("--nodes file:///").reports("stop every client");
+    assert_eq!(ran.stdout, "plain\n");
+}
+
+#[test]
+fn local_period_below_var_tmp_survives_a_reboot() {
+    assert_eq!(with_run_lock("755", "job --local; reboot; job --local").exits(0).stdout, "ran\n");
+}
+
+#[test]
+fn copied_periods_keep_running_in_a_directory_on_a_disk() {
+    let script = "job --nodes file:///run/lock/redlock-1000
+        mkdir /var/tmp/locks; cp -a /run/lock/redlock-1000/periods /var/tmp/locks
+        job --nodes file:///var/tmp/locks; reboot; job --nodes file:///var/tmp/locks";
+    assert_eq!(with_run_lock("1777", script).exits(0).stdout, "ran\n");
 }

@@ -352,7 +352,7 @@ impl Lock {
     /// | Sentinel or a Cluster fails over | A start that was not replicated can be lost. In a planned Sentinel failover, the client records the start again on the new master, provided that this master accepts writes before the lock expires or the client exits |
     /// | A node misses that a period was reset or given back | The job is due as long as one of the nodes that reply has recorded the end of the period |
     /// | Clocks differ or are changed | The period follows the median of the nodes' clocks, so its precision depends on how well they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks are used |
-    /// | The machine of a lock directory reboots | The record survives unless the directory is in memory, which is usually the case with `--local` |
+    /// | The machine of a lock directory reboots | The record survives unless the directory is in memory, as it is below `/run` |
     /// | Callers give different periods | The period of the last start counts |
     /// | `acquire_all`, `acquire_each` | All periods start, or none. Each guard gives back its own |
     /// | Groups change | The record is read and written in both groups. Keep `LockGroups::changing` for one whole period |
