@@ -26,6 +26,7 @@ mod nodes;
 mod periods;
 mod processes;
 mod queries;
+mod refusals;
 mod restart_cost;
 mod revoke;
 mod run;

@@ -85,7 +85,7 @@ fn without_a_configuration_every_subcommand_refuses_with_78() {
 fn a_wrong_environment_is_no_configuration() {
     for (environment, expected) in [
         (&[("REDLOCK_NODES", "")][..], "REDLOCK_NODES: no nodes are given"),
-        (&[("REDLOCK_NODES", " , ")], "REDLOCK_NODES: no nodes are given"),
+        (&[("REDLOCK_NODES", " , ")], "REDLOCK_NODES: an item is empty"),
         (&[("REDLOCK_CONFIG", "")], "REDLOCK_CONFIG: it is set but empty"),
         (&[("REDLOCK_CONFIG", "a"), ("REDLOCK_NODES", "b")], "REDLOCK_CONFIG: REDLOCK_NODES is set too"),
         (&[("REDLOCK_CONFIG", "/no/such/file")], "/no/such/file"),

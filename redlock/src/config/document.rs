@@ -216,7 +216,7 @@ impl<'a> Entry<'a> {
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
     pub(super) fn list(&self) -> Result<Vec<(String, Option<usize>)>, ConfigError> {
         if let Some(text) = self.untyped_text() {
-            let items = node_list::split_complete(text)
+            let items = node_list::split(text)
                 .map_err(|problem| self.error(ConfigErrorKind::InvalidValue, problem))?;
             return Ok(items.into_iter().map(|item| (item, self.line)).collect());
         }

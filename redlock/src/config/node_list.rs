@@ -47,21 +47,16 @@ impl<'a> List<'a> {
 }
 
 /// Returns the URL or address of each node.
-#[cfg(any(feature = "redis", test))]
+///
+/// Refuses a list from which a node seems to be missing, because a majority of the rest need not
+/// overlap a majority of the full list.
 pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
-    List::of(text).split()
-}
-
-/// Like `split`, but refuses a list from which a node seems to be missing. `REDLOCK_NODES` cannot
-/// do so, because it has always skipped blank items.
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-pub(super) fn split_complete(text: &str) -> Result<Vec<String>, String> {
     let list = List::of(text);
     if let List::Plain(items) = list
         && items.contains(',')
         && typos::without_last_comma(items.split(',')).iter().any(|piece| typos::trim(piece).is_empty())
     {
-        return Err("an item is empty; look for a doubled comma or an unset variable".to_owned());
+        return Err(format!("an item is empty; {}", typos::BLANK_ITEM_ADVICE));
     }
 
     list.split()
@@ -164,7 +159,7 @@ mod tests {
 
     #[test]
     fn commas_separate_nodes_and_the_members_of_an_ensemble() {
-        assert_eq!(split("a:1,redis://b, c\td,,").unwrap(), ["a:1", "redis://b", "c", "d"]);
+        assert_eq!(split("a:1,redis://b, c\td,").unwrap(), ["a:1", "redis://b", "c", "d"]);
         assert_eq!(
             split("redis://a,etcd://b:1,c:2,zookeeper://d,e f,redis://g").unwrap(),
             ["redis://a", "etcd://b:1,c:2", "zookeeper://d,e", "f", "redis://g"]

@@ -115,6 +115,7 @@ The configuration file, if neither \\-\\-config nor \\-\\-nodes is given.
 .TP
 \\fBREDLOCK_NODES\\fR
 The URLs of the nodes, separated by commas, if REDLOCK_CONFIG is not set either.
+An empty item is an error, except after one trailing comma.
 .TP
 \\fBREDLOCK_NODE_SET\\fR
 The number of the node set that REDLOCK_NODES lists. 0 if it is not set.

@@ -4,6 +4,10 @@
 pub(crate) const SEVERAL: &str = "it looks like several addresses; write [\"A\", \"B\"] in a file, A,B in a variable or option, and \
      `list.split(',')` in a program";
 
+/// The advice for a list of nodes with a blank item.
+pub(crate) const BLANK_ITEM_ADVICE: &str = "look for a doubled comma or an unset variable. Delete a spare comma. To add a \
+     missing node, stop every client that has this setting first";
+
 /// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret, or
 /// on a part of a key.
 pub(crate) fn trim(text: &str) -> &str {
@@ -142,7 +146,7 @@ fn path_without_scheme(text: &str) -> Option<&'static str> {
 pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
     let url = trim(url);
     if url.is_empty() {
-        return Some("it is empty; look for a doubled comma or an unset variable".to_owned());
+        return Some(format!("it is empty; {BLANK_ITEM_ADVICE}"));
     }
     if let Some(marks) = quotation_marks(url) {
         return Some(marks);

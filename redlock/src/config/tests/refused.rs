@@ -433,7 +433,7 @@ fn an_environment_that_contradicts_itself_or_is_empty_is_refused() {
         ),
         (
             None,
-            Some(" ,"),
+            Some(" "),
             ConfigErrorKind::InvalidValue,
             "REDLOCK_NODES: no nodes are given; a lock needs at least one, and five tolerate two failures",
         ),

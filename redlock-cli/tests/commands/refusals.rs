@@ -1,0 +1,73 @@
+//! Settings that would lead to other locks, or show a password, are refused. The remedies work.
+
+use std::process::{Command, Stdio};
+
+use redlock::config::Config;
+
+use crate::support::{Finished, Process, Sandbox, client, finish, redlock};
+
+const SECRET: &str = "hunter2";
+const STOP_FIRST: &str = "stop every client that has this setting first";
+const JOB: &[&str] = &["run", "-w", "20", "a", "true"];
+/// Exits with 9 if the lock of [`hold`] is busy.
+const RIVAL: &[&str] = &["run", "-w", "1", "-E", "9", "a", "true"];
+
+/// Checks that the subcommands refuse a setting with these words, and without the secret.
+/// `with_setting` gets the subcommand's name.
+#[track_caller]
+fn assert_refused(with_setting: impl Fn(&str) -> Command, words: &[&str]) {
+    let subcommands: [(_, &[_]); 4] =
+        [("run", &["a", "true"]), ("elect", &["a", "true"]), ("status", &[]), ("doctor", &[])];
+    for (subcommand, arguments) in subcommands {
+        let ran = finish(with_setting(subcommand).args(arguments)).exits(78);
+        assert_says(&ran, words);
+    }
+}
+
+#[track_caller]
+fn assert_says(ran: &Finished, words: &[&str]) {
+    assert!(words.iter().all(|word| ran.stderr.contains(word)), "{words:?}: {ran}");
+    assert!(!ran.stdout.contains(SECRET) && !ran.stderr.contains(SECRET), "{ran}");
+}
+
+fn with_variable(arguments: &[&str], list: &str) -> Command {
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_NODES", list);
+    command
+}
+
+/// Holds the lock `a` until the process is dropped. `run` has only the subcommand and its options.
+fn hold(mut run: Command) -> Process {
+    run.args(["-w", "20", "a", "sh", "-c", "echo held; cat"]).stdin(Stdio::piped());
+    let mut holder = Process::start(run);
+    assert_eq!(holder.line(), "held");
+    holder
+}
+
+#[test]
+fn list_with_a_blank_node_is_refused() {
+    let sandbox = Sandbox::new();
+    let url = sandbox.nodes();
+
+    for list in [format!("{url},,"), format!(",{url}"), format!("{url}, ,{url}2")] {
+        let error = Config::from_nodes(&list, "--nodes").unwrap_err().to_string();
+        assert_refused(|subcommand| redlock([subcommand, "--nodes", &list]), &[&error, STOP_FIRST]);
+        assert_refused(
+            |subcommand| with_variable(&[subcommand], &list),
+            &["REDLOCK_NODES: an item is empty"],
+        );
+
+        let error = client(&[]).nodes(list.split(',')).build_blocking().unwrap_err();
+        assert!(error.to_string().contains(STOP_FIRST), "{error}");
+    }
+}
+
+#[test]
+fn list_with_one_trailing_comma_has_the_same_locks() {
+    let sandbox = Sandbox::new();
+    let list = format!("{},", sandbox.nodes());
+    finish(with_variable(JOB, &list)).exits(0);
+
+    let _holder = hold(sandbox.run(&[]));
+    finish(with_variable(RIVAL, &list)).exits(9);
+}
