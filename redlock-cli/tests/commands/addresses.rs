@@ -137,23 +137,3 @@ fn fragmented_slot_map_gets_a_note_without_advice_on_permissions() {
     let report = &doctor.exits(0).prints("more than 256 ranges").stdout;
     assert!(!report.contains("cluster|slots"), "{report}");
 }
-
-/// The user's name is read as the host, and the password as the port and the path.
-#[test]
-#[cfg(feature = "zookeeper")]
-fn password_that_is_read_as_a_path_is_not_shown() {
-    let closed_port = RedisServer::start().unwrap().port();
-    let url = format!("zookeeper://localhost:{closed_port}/hunter2@127.0.0.1:2181/app");
-
-    for arguments in [&["run", "-n", "--log", "text", "job", "true"][..], &["status"], &["doctor", "--json"]]
-    {
-        let mut command = redlock(arguments);
-        command.env("REDLOCK_NODES", &url);
-        let ran = finish(command);
-
-        let output = format!("{}{}", ran.stdout, ran.stderr);
-        assert!(output.contains("localhost:***@127.0.0.1:2181/app") && output.contains("%2F"), "{ran}");
-        assert!(output.contains("has an `@` after a slash"), "{ran}");
-        assert!(!output.contains("hunter2") && !output.contains(&format!(":{closed_port}")), "{ran}");
-    }
-}

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use redlock::config::Config;
 
-use crate::support::{Finished, Process, Sandbox, client, finish, redlock};
+use crate::support::{Finished, Process, Sandbox, at, client, finish, redlock};
 
 const SECRET: &str = "hunter2";
 const STOP_FIRST: &str = "stop every client that has this setting first";
@@ -70,4 +70,16 @@ fn list_with_one_trailing_comma_has_the_same_locks() {
 
     let _holder = hold(sandbox.run(&[]));
     finish(with_variable(RIVAL, &list)).exits(9);
+}
+
+/// The user's name would be read as the host, and the password as the port and the path.
+#[test]
+#[cfg(feature = "zookeeper")]
+fn zookeeper_password_that_reads_as_a_path_is_refused() {
+    let url = [format!("zookeeper://localhost:1/{SECRET}@127.0.0.1:1/app")];
+    let error = client(&url).build_blocking().unwrap_err().to_string();
+    let words = [&error, "%2F", "%40", STOP_FIRST];
+
+    assert_refused(|subcommand| with_variable(&[subcommand], &url[0]), &words);
+    assert_refused(|subcommand| at(&url, &[subcommand]), &words);
 }

@@ -369,9 +369,6 @@ impl Node for ZooKeeperNode {
 
 impl EnsembleNode for ZooKeeperNode {
     fn describe_pending_lookup(&self) -> Option<String> {
-        if self.shared.config.is_masked() {
-            return None;
-        }
         self.shared.dialer.describe_pending_lookup()
     }
 

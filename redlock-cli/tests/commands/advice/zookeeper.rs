@@ -56,14 +56,23 @@ fn advised_table_has_the_locks_of_a_url_with_a_path() {
 }
 
 #[test]
-fn clash_does_not_show_a_path_that_may_be_a_password() {
+fn clash_names_the_znode() {
     let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
-    let url = [format!("{}/hunter2@host", ensemble.url())];
+    let url = [format!("{}/app", ensemble.url())];
     let _holder = hold(&url);
 
     let ran = finish(configured(&url, "prefix = 'redlock/a'", &["run", "-w", "20", "lock", "true"]));
-    let ran = ran.exits(78).reports("is used by another prefix's lock");
-    assert!(!ran.stderr.contains("hunter2"), "{ran}");
+    ran.exits(78).reports("/app/redlock/a").reports("is used by another prefix's lock");
+}
+
+#[test]
+fn encoded_slash_in_a_password_logs_in() {
+    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
+    let url = |slash| [format!("zookeeper://app:{slash}hunter2@{}", ensemble.addresses()[0])];
+
+    finish(at(&url("/"), JOB)).exits(78).reports("write %2F");
+    finish(at(&url("%2F"), JOB)).exits(0);
+    finish(at(&[ensemble.url()], JOB)).exits(78).reports("belong to another user");
 }
 
 #[test]

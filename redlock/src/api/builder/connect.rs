@@ -288,9 +288,6 @@ impl LocksBuilder {
         #[cfg(feature = "redis")]
         self.refuse_omitted_database()?;
 
-        #[cfg(feature = "zookeeper")]
-        let mut zookeepers = Vec::new();
-
         let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
         for (index, source) in self.nodes.iter().enumerate() {
             let config = match source {
@@ -304,8 +301,6 @@ impl LocksBuilder {
                     self.with_access(config.clone())
                 }
             };
-            #[cfg(feature = "zookeeper")]
-            let config = config.distinguished_from(&mut zookeepers);
 
             let node =
                 config.with_likely_scheme(scheme).start(index, env, settings, self.protections, ensembles);

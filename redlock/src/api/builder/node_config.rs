@@ -275,7 +275,7 @@ impl NodeConfig {
         }
     }
 
-    /// The servers that the settings name, as far as they may be shown.
+    /// The servers that the settings name.
     pub(super) fn endpoints(&self) -> Vec<Endpoint> {
         match self {
             #[cfg(feature = "redis")]
@@ -284,34 +284,10 @@ impl NodeConfig {
             Self::Memcached(config) => config.servers.clone(),
             #[cfg(feature = "etcd")]
             Self::Etcd(config) => config.endpoints.clone(),
-            // The members of an ambiguous URL may be parts of a password.
             #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(config) if !config.is_masked() => config.members.clone(),
+            Self::ZooKeeper(config) => config.members.clone(),
             _ => Vec::new(),
         }
-    }
-
-    /// Whether both have the same address, even in the parts that are not shown.
-    #[cfg(all(feature = "config", feature = "redis"))]
-    pub(crate) fn has_same_address(&self, other: &Self) -> bool {
-        match (self, other) {
-            #[cfg(feature = "zookeeper")]
-            (Self::ZooKeeper(one), Self::ZooKeeper(other)) => {
-                one.unmasked_address() == other.unmasked_address()
-            }
-            _ => self.address() == other.address(),
-        }
-    }
-
-    /// Gives a ZooKeeper node an address that no other of the `earlier` ones has, and adds it to
-    /// them.
-    #[cfg(feature = "zookeeper")]
-    pub(super) fn distinguished_from(mut self, earlier: &mut Vec<ZooKeeperConfig>) -> Self {
-        if let Self::ZooKeeper(config) = &mut self {
-            config.distinguish_from(earlier);
-            earlier.push((**config).clone());
-        }
-        self
     }
 
     /// Starts the node, which begins to connect. `index` is the node's position in the list, and is

@@ -75,27 +75,7 @@ fn find(node: &NodeConfig) -> Vec<Finding> {
         };
         found.extend(damaged(setting, text).or(of_setting));
     }
-
-    #[cfg(feature = "zookeeper")]
-    found.extend(ambiguous_url(node));
     found
-}
-
-#[cfg(feature = "zookeeper")]
-fn ambiguous_url(node: &NodeConfig) -> Option<Finding> {
-    let NodeConfig::ZooKeeper(config) = node else { return None };
-    if !config.is_masked() {
-        return None;
-    }
-
-    let what = format!(
-        "the URL of {} has an `@` after a slash. The text from that slash on is used as its path, but is not \
-         shown, because it may be a password",
-        config.address()
-    );
-    let advice = "write a slash in a password as %2F, or an `@` in a path as %40. If this URL works now, %2F \
-                  moves its locks, so stop all its clients first";
-    Some(Code::AmbiguousUrl.warning(what).with_advice(advice))
 }
 
 fn suspicious_host(host: &str) -> Option<Finding> {

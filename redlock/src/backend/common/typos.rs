@@ -181,6 +181,12 @@ pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
     };
 
     let (login, _) = rest.rsplit_once('@')?;
+
+    // On ZooKeeper, a slash may also begin the path. Its own error has the advice for both cases.
+    if scheme.to_ascii_lowercase().starts_with("zookeeper") && login.contains('/') {
+        return None;
+    }
+
     let mark = login.chars().find(|c| matches!(c, '#' | '?' | '/' | '@'))?;
     Some(format!(
         "its user or password has the character {mark:?}, which means something else in a URL: write \

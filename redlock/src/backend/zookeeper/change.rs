@@ -451,9 +451,8 @@ pub(super) fn too_many_conflicts(shared: &ZooKeeperState) -> NodeError {
 }
 
 pub(super) fn wrong_type(shared: &ZooKeeperState, path: &str) -> NodeError {
-    let znode = shared.config.describe_znode(path);
     let detail = format!(
-        "{znode} contains data that this lock did not write, such as another program's data or a lock with \
+        "{path} contains data that this lock did not write, such as another program's data or a lock with \
          another prefix; set another prefix, give the lock another name, or remove it"
     );
     shared.error(NodeErrorKind::WrongType, detail)

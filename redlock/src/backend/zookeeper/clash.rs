@@ -36,7 +36,7 @@ pub(super) fn refusal(shared: &ZooKeeperState, paths: &NamePaths, seen: &NameSta
         return None;
     }
 
-    Some(shared.error(NodeErrorKind::WrongType, explain(shared, &paths.name)))
+    Some(shared.error(NodeErrorKind::WrongType, explain(&paths.name)))
 }
 
 /// Like [`refusal`], but checks the prefix's own folders before they are created.
@@ -52,13 +52,12 @@ pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> R
             None => is_below_name,
         };
         if clashes {
-            return Err(Failure::new(NodeErrorKind::Unsupported, explain(shared, &folder)));
+            return Err(Failure::new(NodeErrorKind::Unsupported, explain(&folder)));
         }
     }
     Ok(())
 }
 
-fn explain(shared: &ZooKeeperState, path: &str) -> String {
-    let znode = shared.config.describe_znode(path);
-    format!("{znode} is used by another prefix's lock; set another prefix, or give the lock another name")
+fn explain(path: &str) -> String {
+    format!("{path} is used by another prefix's lock; set another prefix, or give the lock another name")
 }

@@ -25,8 +25,6 @@ pub struct ZooKeeperConfig {
     pub(crate) members: Vec<Endpoint>,
     /// The path from the URL, below which all znodes are stored. Empty for the root.
     pub(super) folder: String,
-    /// Replaces the address in all output, if the members and the path may be parts of a password.
-    pub(super) masked_address: Option<String>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) session_timeout: Option<Duration>,
@@ -71,6 +69,14 @@ pub enum ZooKeeperConfigError {
     /// The user or the password is missing, or the user name contains a colon.
     #[error("digest authentication needs a user without a colon, and a password")]
     Login,
+    /// The URL has an `@` after a slash, so its path may be a part of a password.
+    #[error(
+        "the URL has an `@` after a slash, so a password could become a path that anybody can list. If the \
+         `@` belongs to the path, write %40 for it. If the slash belongs to the password, write %2F for it. \
+         That moves the locks, so stop every client that has this setting first, and change the password if \
+         this URL was in use"
+    )]
+    AtSignInPath,
     /// The path or the prefix has an empty segment.
     #[error("the {part} has an empty segment; expected names separated by single slashes")]
     Path {
@@ -160,7 +166,6 @@ impl ZooKeeperConfig {
         Ok(Self {
             members,
             folder: String::new(),
-            masked_address: None,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             access: Access { connect_timeout: Duration::from_secs(3), ..Access::default() },
             session_timeout: None,
@@ -173,9 +178,7 @@ impl ZooKeeperConfig {
 
     /// Parses `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for
     /// TLS. The user and password must be percent-encoded. All znodes are stored below the path.
-    /// Write an `@` in the path as `%40`. Otherwise the text before it may be a password with a
-    /// slash, so a client logs a warning, and hides that text in the node's
-    /// [address](Self::address).
+    /// Write an `@` in the path as `%40`, and a slash in the password as `%2F`.
     ///
     /// # Errors
     /// [`ZooKeeperConfigError`]; it never includes the URL's contents.
@@ -263,46 +266,11 @@ impl ZooKeeperConfig {
 
     /// The node's address, without credentials: `host:port,host2:port/path`.
     pub fn address(&self) -> String {
-        self.masked_address.clone().unwrap_or_else(|| self.unmasked_address())
-    }
-
-    /// The members and the path, which tell nodes apart. They may contain a password.
-    pub(crate) fn unmasked_address(&self) -> String {
         format!("{}{}", endpoint::join(&self.members), self.folder)
-    }
-
-    /// Numbers a masked address if it hides the difference from an `earlier` node, because each
-    /// node needs an address of its own.
-    pub(crate) fn distinguish_from(&mut self, earlier: &[Self]) {
-        let is_same = |other: &&Self| other.unmasked_address() == self.unmasked_address();
-        if let Some(duplicate) = earlier.iter().find(is_same) {
-            self.masked_address.clone_from(&duplicate.masked_address);
-            return;
-        }
-
-        let address = self.address();
-        if earlier.iter().any(|other| other.address() == address) {
-            self.masked_address = Some(format!("{address}#{}", earlier.len() + 1));
-        }
-    }
-
-    /// Whether the members and the path may be parts of a password, so that no message may name
-    /// them.
-    pub(crate) fn is_masked(&self) -> bool {
-        self.masked_address.is_some()
-    }
-
-    /// How a message names the znode at this path.
-    pub(super) fn describe_znode<'a>(&self, path: &'a str) -> &'a str {
-        if self.is_masked() { "a znode below the URL's path" } else { path }
     }
 
     /// The `prefix` with which `[lock.zookeeper]` has this node's znodes. That table has no path.
     pub(super) fn describe_table_prefix(&self) -> String {
-        if self.is_masked() {
-            return "the URL's path in front of the prefix".to_owned();
-        }
-
         let root = format!("{}/{}", self.folder, self.prefix);
         format!("prefix = {:?}", root.trim_matches('/'))
     }

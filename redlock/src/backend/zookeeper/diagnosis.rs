@@ -13,9 +13,6 @@ use crate::backend::common::task::within;
 use crate::node::{Cause, NodeErrorKind};
 
 const LIMIT_QUESTION: &str = "does this machine have more connections to it than maxClientCnxns allows?";
-/// Replaces the members' failures, which name their hosts and ports.
-const HIDDEN_REASONS: &str = "the members are not named, because they may be part of a password; in the URL, \
-    write a slash in a password as %2F, or an `@` in a path as %40";
 
 pub(super) struct Diagnosis {
     pub(super) failure: Failure,
@@ -64,8 +61,7 @@ pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>)
 
     let members = shared.config.members.iter().zip(failures());
     let reasons: Vec<_> = members.map(|(member, failure)| format!("{member}: {failure}")).collect();
-    let reasons = if shared.config.is_masked() { HIDDEN_REASONS.to_owned() } else { reasons.join("; ") };
-    let failure = Failure::new(kind, format!("{} ({reasons})", reported.detail));
+    let failure = Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; ")));
     Diagnosis {
         failure: failure.with_cause(Cause::of_members(failures().map(|failure| failure.cause))),
         may_be_full: diagnoses.iter().any(|diagnosis| diagnosis.may_be_full),

@@ -30,6 +30,12 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
         return Err(ZooKeeperConfigError::Member { position, reason });
     }
 
+    // A slash ends the list of members, so `user:/secret@host` would name the member `user`, and
+    // store the password as a znode that anybody can list.
+    if url.path.contains('@') {
+        return Err(ZooKeeperConfigError::AtSignInPath);
+    }
+
     let login = match url.login {
         None => Login::default(),
         Some((_, None)) => return Err(ZooKeeperConfigError::Login),
@@ -39,7 +45,6 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
 
     let mut config = ZooKeeperConfig::new(url.endpoints.split(','))?;
     config.folder = folder;
-    config.masked_address = masked_address(text, &url);
     config.access.login = login;
     config.access.tls = tls;
 
@@ -48,20 +53,6 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
         Err(ZooKeeperConfigError::TlsWithoutCa) | Ok(()) => Ok(config),
         Err(error) => Err(error),
     }
-}
-
-/// Returns the address to show for a URL that may have a password where its path seems to be.
-///
-/// A slash ends the list of members, so `user:/secret@host` names the member `user` and the path
-/// `/secret@host`. That reading must stay, because it may be the intended one.
-fn masked_address(text: &str, url: &ServerUrl<'_>) -> Option<String> {
-    let (_, after_password) = url.path.rsplit_once('@')?;
-    let (_, after_scheme) = text.split_once("//")?;
-    let (login, _) = after_scheme.rsplit_once('@')?;
-
-    // A password follows a colon.
-    let (user, _) = login.split_once(':')?;
-    Some(format!("{user}:***@{}", after_password.trim_end_matches('/')))
 }
 
 fn decode(text: &str, part: &'static str) -> Result<String, ZooKeeperConfigError> {
@@ -130,17 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn path_that_may_be_a_password_is_used_but_not_shown() {
-        for (url, folder, address) in [
-            ("u:/secret@h:7/app", "/secret@h:7/app", "u:***@h:7/app"),
-            ("u:12/se@cret@h", "/se@cret@h", "u:***@h"),
-            ("u:p@ss/secret@h/", "/secret@h", "u:***@h"),
-            ("h:7/app%40prod", "/app@prod", "h:7/app@prod"),
-            ("h/app@prod", "/app@prod", "h:2181/app@prod"),
-        ] {
-            let config = parse(&format!("zookeeper://{url}")).unwrap();
-            assert_eq!((config.folder.as_str(), config.address().as_str()), (folder, address));
+    fn path_that_may_be_a_password_is_refused() {
+        for url in ["u:/secret@h:7/app", "u:12/se@cret@h", "u:p@ss/secret@h/", "h/app@prod"] {
+            let refused = parse(&format!("zookeeper://{url}"));
+            assert_eq!(refused, Err(ZooKeeperConfigError::AtSignInPath), "{url}");
         }
+        assert_eq!(parse("zookeeper://h:7/app%40prod").unwrap().folder, "/app@prod");
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub(in crate::config) fn parse<'a>(
         node.refuse_omitted_database(text, &nodes).map_err(|problem| InvalidNodes::at(index, &problem))?;
 
         let address = node.address();
-        if let Some(earlier) = nodes.iter().position(|earlier| earlier.has_same_address(&node)) {
+        if let Some(earlier) = nodes.iter().position(|earlier| earlier.address() == address) {
             let first = earlier + 1;
             let second = index + 1;
             let problem =

@@ -216,23 +216,17 @@ fn standalone_server_with_a_copied_id_is_a_stray() {
 }
 
 #[test]
-fn paths_with_an_at_sign_keep_their_meaning() {
+fn encoded_at_sign_is_a_part_of_the_path() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let address = ensemble.member(0).address();
-    let locks_at = |paths: &[&str]| {
-        let mut builder = redlock_testkit::support::patient().restart_guard(false);
-        for path in paths {
-            let config = ZooKeeperConfig::from_url(&format!("zookeeper://{address}/{path}")).unwrap();
-            builder = builder.zookeeper(config.touch_delay(TOUCH_DELAY).connect_timeout(CONNECT_TIMEOUT));
-        }
-        block_on(builder.build())
+    let locks_at = |config: ZooKeeperConfig| {
+        let config = config.touch_delay(TOUCH_DELAY).connect_timeout(CONNECT_TIMEOUT);
+        block_on(patient().restart_guard(false).zookeeper(config).build()).unwrap()
     };
 
-    // Both addresses are masked alike.
-    let masked = locks_at(&["a@prod", "b@prod"]).unwrap();
-    let _guard = block_on(masked.lock("job").try_acquire()).unwrap().unwrap();
+    let by_prefix = locks_at(ZooKeeperConfig::new([&address]).unwrap().prefix("app@prod/redlock"));
+    let _guard = block_on(by_prefix.lock("job").try_acquire()).unwrap().unwrap();
 
-    let encoded = locks_at(&["b%40prod"]).unwrap();
+    let encoded = locks_at(ZooKeeperConfig::from_url(&format!("zookeeper://{address}/app%40prod")).unwrap());
     assert!(block_on(encoded.lock("job").try_acquire()).unwrap().is_none());
-    assert!(matches!(locks_at(&["a@prod", "a@prod"]), Err(redlock::BuildError::DuplicateNode { .. })));
 }
