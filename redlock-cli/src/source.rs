@@ -18,6 +18,7 @@ use crate::hints;
 use crate::log;
 use crate::parse::{self, Lenient};
 use crate::supervise::Margins;
+pub(crate) use access::refuse_password;
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -34,7 +35,7 @@ const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
 /// The help of `--nodes`, with the schemes that this build has.
 fn nodes_help() -> String {
     let forms = [
-        ("redis://[user:password@]host[:port][/db]", true),
+        ("redis://[user@]host[:port][/db]", true),
         ("rediss:// for TLS", cfg!(any(feature = "tls", feature = "tls-aws-lc-rs"))),
         ("unix:///path", true),
         ("memcached://host:port", cfg!(feature = "memcached")),
@@ -45,7 +46,7 @@ fn nodes_help() -> String {
 
     let built_in: Vec<_> =
         forms.into_iter().filter_map(|(form, is_built)| is_built.then_some(form)).collect();
-    format!("The nodes, separated by commas: {}", built_in.join(", "))
+    format!("The nodes, without passwords and separated by commas: {}", built_in.join(", "))
 }
 
 /// Names the nodes.
@@ -63,8 +64,8 @@ pub(crate) struct Source {
     ///
     /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE
     /// names such a file too. The password can also be in REDLOCK_PASSWORD, which the command that
-    /// runs under a lock does not inherit. Do not put it on the command line, which other users can
-    /// read.
+    /// runs under a lock does not inherit. A password in a URL on the command line is refused,
+    /// because other users can read it there.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it
@@ -141,6 +142,11 @@ impl Source {
             (None, None) => reader.env(),
         };
         let Some(mut config) = config.map_err(BuildError::from)? else { return Ok(None) };
+
+        if let Some(list) = &self.nodes {
+            let remedy = "give it with --password-file or REDLOCK_PASSWORD instead, or put the list into REDLOCK_NODES";
+            refuse_password("--nodes", list, remedy)?;
+        }
 
         if let Some((trust_aof, origin)) = self.stated_trust_aof()? {
             config = config.with_trust_aof(trust_aof, origin).map_err(BuildError::from)?;

@@ -72,16 +72,36 @@ impl Source {
         }
 
         let Some(username) = self.username() else { return builder };
+        if !self.has_password() {
+            return builder;
+        }
+        self.with_password(builder.username(username))
+    }
+
+    /// Prepares a builder to add the server with this URL. If the URL names a user, that user gets
+    /// the password of the option or the variables.
+    pub(crate) fn with_password_for(&self, builder: LocksBuilder, url: &str) -> LocksBuilder {
+        if has_no_login(url) {
+            return builder;
+        }
+        self.with_password(builder)
+    }
+
+    fn with_password(&self, builder: LocksBuilder) -> LocksBuilder {
         if let Some(path) = &self.password_file {
-            return builder.username(username).password_file(path);
+            return builder.password_file(path);
         }
         if let Some(password) = password() {
-            return builder.login(username, password);
+            return builder.password(password);
         }
         if let Some(path) = non_blank_variable(PASSWORD_FILE) {
-            return builder.username(username).password_file(path);
+            return builder.password_file(path);
         }
         builder
+    }
+
+    fn has_password(&self) -> bool {
+        self.password_file.is_some() || password().is_some() || non_blank_variable(PASSWORD_FILE).is_some()
     }
 
     /// The user of the variable. It applies only to `--nodes` with URLs that have no login.
@@ -104,7 +124,6 @@ impl Source {
             self.nodes.clone().or_else(|| env::var("REDLOCK_NODES").ok())
         };
         let has_other_password = self.password_file.is_some() || password().is_some();
-        let has_password = has_other_password || non_blank_variable(PASSWORD_FILE).is_some();
 
         let mut unused = Vec::new();
         if has_other_password {
@@ -114,7 +133,7 @@ impl Source {
                 "unset one of them",
             ));
         }
-        if !has_password || !list.as_deref().is_some_and(has_no_login) {
+        if !self.has_password() || !list.as_deref().is_some_and(has_no_login) {
             let condition = "unless a password is set and the node URLs have no login of their own";
             unused.extend(ignored_if_set(
                 USERNAME,
@@ -128,6 +147,24 @@ impl Source {
         }
         unused
     }
+}
+
+/// Fails if one of the URLs in a command line argument has a password.
+pub(crate) fn refuse_password(argument: &str, urls: &str, remedy: &str) -> Result<(), CliError> {
+    if !urls.split("://").skip(1).any(begins_with_password) {
+        return Ok(());
+    }
+
+    Err(CliError::Misconfigured(format!(
+        "{argument}: a URL has a password, which other users can read in the process list; {remedy}"
+    )))
+}
+
+/// Whether the text after a scheme begins with `[user]:password@`.
+fn begins_with_password(text: &str) -> bool {
+    let authority = text.split('/').next().unwrap_or_default();
+    let Some((login, _)) = authority.rsplit_once('@') else { return false };
+    login.split_once(':').is_some_and(|(_, password)| !password.is_empty())
 }
 
 fn password() -> Option<String> {

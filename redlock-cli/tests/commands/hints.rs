@@ -5,7 +5,7 @@ use std::process::Command;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::support::{Certificates, LIMIT, poll};
 
-use crate::support::{Finished, Sandbox, at, finish, redlock};
+use crate::support::{Finished, Sandbox, at, finish, redlock, with_password_apart};
 
 /// Returns the first run that prints this text. A list has the default timeouts, which a busy
 /// machine can exceed.
@@ -14,6 +14,11 @@ fn run_until(command: &mut Command, text: &str) -> Finished {
     let ran = poll(LIMIT, || finish(&mut *command), has_text);
     assert!(has_text(&ran), "{ran}");
     ran
+}
+
+/// The binary with this URL in `--nodes`.
+fn with_option(subcommand: &str, url: &str) -> Command {
+    with_password_apart(redlock([subcommand, "--nodes"]), &[url])
 }
 
 /// Runs a job with the file that the hint at the end of a failure describes.
@@ -36,7 +41,7 @@ fn advice_on_the_restart_guard_works_with_a_list() {
     let with_file = finish(at(&[server.url()], &["run", "-n", "job", "true"])).reports(SETTING);
     assert!(!with_file.stderr.contains("has no flag"), "{with_file}");
 
-    let failure = run_until(&mut redlock(["run", "-n", "--nodes", &url, "job", "true"]), SETTING);
+    let failure = run_until(with_option("run", &url).args(["-n", "job", "true"]), SETTING);
     follow_hint(&failure, &url, SETTING);
 }
 
@@ -48,14 +53,14 @@ fn advice_on_a_client_certificate_works_with_a_list() {
     let url = server.tls_url().unwrap();
     let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
 
-    run_until(redlock(["doctor", "--nodes", &url]).env("REDLOCK_CA_FILE", &ca), HINT);
-    let spare = RedisServer::start().unwrap();
-    let add = ["nodes", "add", &spare.url(), "--step", "1", "--yes"];
+    run_until(with_option("doctor", &url).env("REDLOCK_CA_FILE", &ca), HINT);
+    let spare = RedisServer::options().tls(certificates.server(true)).start().unwrap();
+    let spare = format!("rediss://127.0.0.1:{}", spare.tls_port().unwrap());
+    let add = ["nodes", "add", &spare, "--step", "1", "--yes"];
     for command in [&["wait"][..], &["init", "--yes"], &["list"], &["elect", "job", "true"], &add] {
         run_until(redlock(command).env("REDLOCK_NODES", &url).env("REDLOCK_CA_FILE", &ca), HINT);
     }
-    let failure =
-        run_until(redlock(["run", "--nodes", &url, "job", "true"]).env("REDLOCK_CA_FILE", &ca), HINT);
+    let failure = run_until(with_option("run", &url).args(["job", "true"]).env("REDLOCK_CA_FILE", &ca), HINT);
 
     let settings = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}\nrestartGuard = false");
     follow_hint(&failure, &url, &settings);
@@ -65,7 +70,8 @@ fn advice_on_a_client_certificate_works_with_a_list() {
 fn advice_on_a_self_signed_certificate_works_with_a_list() {
     let certificates = Certificates::self_signed(2100);
     let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
-    let mut init = redlock(["init", "--yes", "--nodes", &server.tls_url().unwrap()]);
+    let mut init = with_option("init", &server.tls_url().unwrap());
+    init.arg("--yes");
 
     run_until(init.env("SSL_CERT_FILE", certificates.path("ca.crt")), "(caFile, REDLOCK_CA_FILE)");
     run_until(init.env("REDLOCK_CA_FILE", certificates.path("server.crt")), "Admitted:").exits(0);

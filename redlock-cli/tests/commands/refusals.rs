@@ -3,8 +3,9 @@
 use std::process::{Command, Stdio};
 
 use redlock::config::Config;
+use redlock::testing::servers::RedisServer;
 
-use crate::support::{Finished, Process, Sandbox, at, client, finish, redlock};
+use crate::support::{Finished, Process, Sandbox, at, client, finish, fleet, redlock};
 
 const SECRET: &str = "hunter2";
 const STOP_FIRST: &str = "stop every client that has this setting first";
@@ -82,4 +83,57 @@ fn zookeeper_password_that_reads_as_a_path_is_refused() {
 
     assert_refused(|subcommand| with_variable(&[subcommand], &url[0]), &words);
     assert_refused(|subcommand| at(&url, &[subcommand]), &words);
+}
+
+#[test]
+fn password_in_the_nodes_option_is_refused() {
+    for list in [
+        format!("redis://:{SECRET}@127.0.0.1:1"),
+        format!("127.0.0.1:1,redis://app@127.0.0.1:2 redis://app:{SECRET}@127.0.0.1:3"),
+        format!("[\"unix://app:{SECRET}@/no/socket\"]"),
+        #[cfg(feature = "memcached")]
+        format!("memcached://app:{SECRET}@127.0.0.1:1"),
+    ] {
+        let words = ["--nodes: a URL has a password", "process list", "--password-file", "REDLOCK_NODES"];
+        assert_refused(|subcommand| redlock([subcommand, "--nodes", &list]), &words);
+    }
+}
+
+#[test]
+fn user_in_the_nodes_option_gets_its_password_from_a_file() {
+    let (fleet, sandbox) = (fleet(1), Sandbox::new());
+    fleet.server(0).command(&["ACL", "SETUSER", "app", "on", &format!(">{SECRET}"), "~*", "+@all"]).unwrap();
+    let address = fleet.server(0).address();
+
+    let mut job = redlock(["run", "--nodes", &format!("redis://app@{address}"), "--password-file"]);
+    finish(job.arg(sandbox.write("password", SECRET)).args(&JOB[1..])).exits(0);
+    finish(with_variable(JOB, &format!("redis://app:{SECRET}@{address}"))).exits(0);
+
+    // A path is no login.
+    let directory = format!("{}/a:b@c", sandbox.nodes());
+    finish(redlock(["run", "--nodes", &directory]).args(&JOB[1..])).exits(0);
+}
+
+#[test]
+fn password_in_a_change_of_nodes_is_refused() {
+    let url = format!("redis://app:{SECRET}@127.0.0.1:1");
+    for (arguments, remedy) in [
+        (&["add", &url][..], "--password-file"),
+        (&["replace", "127.0.0.1:2", &url], "--password-file"),
+        (&["remove", &url], "HOST:PORT"),
+        (&["replace", &url, "127.0.0.1:2"], "HOST:PORT"),
+        (&["remove", "127.0.0.1:2", "--gone", &url], "HOST:PORT"),
+    ] {
+        let ran = finish(with_variable(&["nodes"], "127.0.0.1:2").args(arguments)).exits(78);
+        assert_says(&ran, &["a URL has a password", remedy]);
+    }
+}
+
+#[test]
+fn added_node_gets_its_own_password_from_a_file() {
+    let (fleet, new, sandbox) = (fleet(1), RedisServer::start().unwrap(), Sandbox::new());
+    new.command(&["ACL", "SETUSER", "app", "on", &format!(">{SECRET}"), "~*", "+@all"]).unwrap();
+    let mut add = at(&fleet.urls(), &["nodes", "add", &format!("redis://app@{}", new.address()), "--yes"]);
+
+    finish(add.arg("--password-file").arg(sandbox.write("password", SECRET))).exits(75).prints("nodeSet = 1");
 }

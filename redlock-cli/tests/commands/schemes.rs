@@ -8,7 +8,7 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, RedisServer, ZooKeeperEnsemble};
 use redlock_testkit::support::{Certificates, fake_server};
 
-use crate::support::{Sandbox, at, client, configured, finish, redlock};
+use crate::support::{Sandbox, at, client, configured, finish, redlock, with_password_apart};
 
 const PASSWORD: &str = "sesame";
 
@@ -83,7 +83,12 @@ fn jobs_that_expect_tls(url: &str, table: &str, sandbox: &Sandbox, ca: &str) -> 
     let job = |option: &[&str]| redlock([&["run", "-n"], option, &["a", "true"]].concat());
     let file = |name, text: String| sandbox.write(name, &text).display().to_string();
     let plain = file("plain.toml", table.to_owned());
-    let mut jobs = vec![job(&["--nodes", url]), job(&["--config", &plain]), job(&[]), job(&[])];
+    let mut jobs = vec![
+        with_password_apart(redlock(["run", "-n", "--nodes"]), &[url, "a", "true"]),
+        job(&["--config", &plain]),
+        job(&[]),
+        job(&[]),
+    ];
     jobs[2].env("REDLOCK_NODES", url);
     jobs[3].env("REDLOCK_CONFIG", &plain);
     jobs.iter_mut().for_each(|job| _ = job.env("REDLOCK_CA_FILE", ca));

@@ -49,16 +49,12 @@ fn variables_suffice_for_tls_and_login() {
 #[test]
 fn urls_override_access_variables() {
     let fleet = fleet(1);
-    for mut job in jobs(&fleet.urls()[0]) {
-        job.envs(
-            ["REDLOCK_USERNAME", "REDLOCK_PASSWORD_FILE", "REDLOCK_CA_FILE"].map(|name| (name, "sesame")),
-        );
-        let ran = finish(job)
-            .exits(0)
-            .reports("REDLOCK_USERNAME is set, but")
-            .reports("REDLOCK_CA_FILE is set, but");
-        assert!(!ran.stderr.contains("sesame"), "{ran}");
-    }
+    let mut job = listed(&fleet, &["run", "-w", "20", "a", "true"]);
+    job.envs(["REDLOCK_USERNAME", "REDLOCK_PASSWORD_FILE", "REDLOCK_CA_FILE"].map(|name| (name, "sesame")));
+
+    let ran =
+        finish(job).exits(0).reports("REDLOCK_USERNAME is set, but").reports("REDLOCK_CA_FILE is set, but");
+    assert!(!ran.stderr.contains("sesame"), "{ran}");
 }
 
 #[test]

@@ -80,6 +80,20 @@ pub(crate) fn listed(fleet: &RedisFleet, arguments: &[&str]) -> Command {
     command
 }
 
+/// Adds arguments. The password of a URL among them moves to `REDLOCK_PASSWORD`, and the last one
+/// wins.
+pub(crate) fn with_password_apart(mut command: Command, arguments: &[&str]) -> Command {
+    for argument in arguments {
+        let Some((login, address)) = argument.split_once('@') else {
+            command.arg(argument);
+            continue;
+        };
+        let (user, password) = login.rsplit_once(':').unwrap();
+        command.arg(format!("{user}@{address}")).env("REDLOCK_PASSWORD", password);
+    }
+    command
+}
+
 /// A client in this process, with the settings of [`at`].
 pub(crate) fn client(urls: &[String]) -> LocksBuilder {
     Locks::builder().nodes(urls).node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
