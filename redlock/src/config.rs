@@ -35,19 +35,16 @@
 //! * `REDLOCK_MAX_EXPIRATION` lowers a longer `expiration` to its value.
 //! * `REDLOCK_TRUST_AOF` is `true`, `yes`, `on` or `1`, or their opposites. Stores other than Redis
 //!   ignore it.
-//! * `REDLOCK_USERNAME` needs a password, and URLs without a login. `REDLOCK_CA_FILE` needs URLs
-//!   that ask for TLS.
-//! * An empty variable is an error, except for those two and `REDLOCK_PASSWORD_FILE`. These three
-//!   are ignored with a warning if their conditions are not met.
+//! * `REDLOCK_USERNAME` needs a password, and URLs without a login.
+//! * An empty variable is an error, except for `REDLOCK_USERNAME`, `REDLOCK_PASSWORD_FILE` and
+//!   `REDLOCK_CA_FILE`. The first two are ignored with a warning if they do not apply.
 //! * A variable that is not read, such as `REDLOCK_PREFIX` or `REDLOCK_TTL`, only causes a warning.
 //! * A host that looks like a port, as in `HOST:7001,7002`, or like the `null` of a template causes
 //!   a warning. So does a prefix or directory with a line break, surrounding spaces or quotes, or
 //!   an unexpanded variable or `~`, and a prefix that ends with a separator.
-//! * A login or TLS files in `[lock.redlock]` cause a warning if none of its nodes is Redis. None
-//!   of these warnings stops a strict client.
-//! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS
-//!   must reply in plain text before it gets its password. That applies to every store and for
-//!   sentinels. A list without any TLS sends the password immediately.
+//! * If one node of a list has TLS, a server without TLS must reply in plain text before it gets
+//!   its password. That applies to every store and for sentinels. A list without any TLS sends the
+//!   password immediately.
 //! * A program that names the file itself can pass a password from elsewhere with a [`Reader`].
 //!
 //! The rest of this page is `docs/configuration.md`.
@@ -121,9 +118,6 @@ pub struct Config {
     /// `None` means a majority.
     quorum: Option<usize>,
     start_without_quorum: bool,
-    /// The keys of the table that apply to none of its nodes.
-    #[cfg(feature = "redis")]
-    unused_keys: Vec<&'static str>,
 }
 
 impl Config {
@@ -178,14 +172,7 @@ fn from_document(document: &Document<'_>, lock: Option<Item>, folder: &Path) -> 
     let nodes = store::read(&table, backend, folder)?;
     let quorum = store::read_quorum(&table, &nodes)?;
     let start_without_quorum = table.boolean("startWithoutQuorum")?.unwrap_or(false);
-    Ok(Config {
-        #[cfg(feature = "redis")]
-        unused_keys: if backend == Backend::Redlock { unused::keys(&table, &nodes) } else { Vec::new() },
-        nodes,
-        settings,
-        quorum,
-        start_without_quorum,
-    })
+    Ok(Config { nodes, settings, quorum, start_without_quorum })
 }
 
 /// The sub-tables of `[lock]`. Fails if a key is unknown or repeated.

@@ -141,9 +141,12 @@ impl Source {
                 "correct those settings, or unset the variable",
             ));
         }
-        if !list.as_deref().is_some_and(has_only_tls) {
-            let condition = "unless the nodes are given as URLs that all use TLS";
-            unused.extend(ignored_if_set(CA_FILE, condition, "write rediss:// for each node, or unset it"));
+        if list.is_none() {
+            unused.extend(ignored_if_set(
+                CA_FILE,
+                "unless the nodes are given as a list of URLs",
+                "unset it",
+            ));
         }
         unused
     }

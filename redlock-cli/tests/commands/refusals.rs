@@ -2,10 +2,13 @@
 
 use std::process::{Command, Stdio};
 
+use futures::executor::block_on;
+use redlock::Locks;
 use redlock::config::Config;
 use redlock::testing::servers::RedisServer;
+use redlock_testkit::support::Certificates;
 
-use crate::support::{Finished, Process, Sandbox, at, client, finish, fleet, redlock};
+use crate::support::{Finished, Process, Sandbox, at, client, config, configured, finish, fleet, redlock};
 
 const SECRET: &str = "hunter2";
 const STOP_FIRST: &str = "stop every client that has this setting first";
@@ -136,4 +139,75 @@ fn added_node_gets_its_own_password_from_a_file() {
     let mut add = at(&fleet.urls(), &["nodes", "add", &format!("redis://app@{}", new.address()), "--yes"]);
 
     finish(add.arg("--password-file").arg(sandbox.write("password", SECRET))).exits(75).prints("nodeSet = 1");
+}
+
+/// Checks that the library and the command refuse this file with the same message.
+#[track_caller]
+fn assert_file_refused(sandbox: &Sandbox, text: &str, words: &[&str]) {
+    let file = sandbox.write("refused.toml", text);
+    let error = block_on(Locks::from_toml(&file)).unwrap_err().to_string();
+
+    let with_file = |subcommand: &str| redlock([subcommand, "--config", file.to_str().unwrap()]);
+    assert_refused(with_file, &[&[error.as_str()], words].concat());
+}
+
+#[test]
+fn login_or_tls_keys_without_a_redis_are_refused() {
+    let sandbox = Sandbox::new();
+    sandbox.write("file", SECRET);
+
+    for (keys, names) in [
+        (&*format!("username = 'app'\npassword = '{SECRET}'"), "without username, password;"),
+        ("passwordFile = 'file'", "without passwordFile;"),
+        ("caFile = 'file'", "without caFile;"),
+        ("certFile = 'file'\nkeyFile = 'file'", "without certFile, keyFile;"),
+    ] {
+        assert_file_refused(&sandbox, &config(&[sandbox.nodes()], keys), &[names, "delete these keys"]);
+    }
+
+    // An empty key is not set.
+    finish(configured(&[sandbox.nodes()], "password = ''\ncaFile = ''", JOB)).exits(0);
+}
+
+#[test]
+#[cfg(feature = "memcached")]
+fn tls_files_beside_a_plain_password_are_refused() {
+    let sandbox = Sandbox::new();
+    let file = sandbox.write("file", SECRET);
+    let text = |url: &str| {
+        config(
+            &["127.0.0.1:1".to_owned(), url.to_owned()],
+            &format!("caFile = {file:?}\npasswordFile = {file:?}"),
+        )
+    };
+
+    for login in [&*format!("app:{SECRET}"), "app"] {
+        let text = text(&format!("memcached://{login}@127.0.0.1:2"));
+        assert_file_refused(&sandbox, &text, &["caFile", "node 2", "plain text", "memcacheds://"]);
+    }
+    for url in ["memcacheds://app@127.0.0.1:2", "memcached://127.0.0.1:2"] {
+        Config::from_toml_str(&text(url), &file).unwrap();
+    }
+}
+
+#[test]
+fn ca_file_variable_needs_tls_on_every_node() {
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
+    let with_ca = |mut command: Command| {
+        command.env("REDLOCK_CA_FILE", certificates.path("ca.crt"));
+        command
+    };
+    let words = ["REDLOCK_CA_FILE is set, but 127.0.0.1:1 is configured without TLS", "rediss://"];
+
+    for list in ["127.0.0.1:1", "rediss://127.0.0.1:2,redis://127.0.0.1:1"] {
+        assert_refused(|subcommand| with_ca(with_variable(&[subcommand], list)), &words);
+        assert_refused(|subcommand| with_ca(redlock([subcommand, "--nodes", list])), &words);
+    }
+    assert_refused(|subcommand| with_ca(at(&["127.0.0.1:1".to_owned()], &[subcommand])), &words);
+
+    // A file with its own TLS settings does not need the variable.
+    let keys = format!("caFile = {:?}\nrestartGuard = false", certificates.text("ca.crt"));
+    let job = configured(&[server.tls_url().unwrap()], &keys, JOB);
+    finish(with_ca(job)).exits(0).reports("REDLOCK_CA_FILE is set, but has no effect");
 }

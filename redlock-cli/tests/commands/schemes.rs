@@ -128,8 +128,9 @@ fn expected_tls_keeps_every_password_off_the_wire() {
         }
 
         for job in jobs {
-            finish(job).exits(69).reports("no password was sent");
+            finish(job).exits(78).reports("TLS").reports("caFile");
         }
+        assert_eq!(seen.try_iter().count(), 0, "a refused job has connected");
 
         let builder = client(&[]).redis(RedisConfig::new("127.0.0.1").port(1).tls(certificates.trusting()));
         let error = builder.nodes([url]).build_blocking().unwrap_err();
@@ -151,10 +152,11 @@ fn plain_servers_get_their_password_after_a_reply() {
     let members = format!("zookeeper://app:{PASSWORD}@127.0.0.1:1,{}", zookeeper.addresses()[0]);
     for url in [memcached.url(), members].into_iter().chain(cfg!(feature = "etcd").then(|| etcd.url())) {
         assert!(url.contains('@'), "it has a login");
-        let file =
-            sandbox.write("plain.toml", &format!("[lock.redlock]\nnodes = ['{url}']\nrestartGuard = false"));
-        let mut job = redlock(["run", "-w", "30", "--config", &file.display().to_string(), "a", "true"]);
-        finish(job.env("REDLOCK_CA_FILE", certificates.text("ca.crt"))).exits(0);
+
+        // The node with TLS is down too, so the job needs the plain server's vote.
+        let nodes = [url, sandbox.nodes(), "rediss://127.0.0.1:1".to_owned()];
+        let mut job = configured(&nodes, "restartGuard = false", &["run", "-w", "30", "a", "true"]);
+        finish(job.env("SSL_CERT_FILE", certificates.text("ca.crt"))).exits(0);
     }
 }
 

@@ -142,7 +142,7 @@ fn unread_variables() -> Vec<String> {
     rows.extend(single_stores.iter().map(|row| row[1..].to_vec()));
 
     let cells = rows.iter().filter(|row| !row.concat().contains("REDLOCK_")).map(|row| row[0]);
-    let keys = cells.flat_map(markdown::code).chain(["ttl", "nodeSet", "username", "caFile"]);
+    let keys = cells.flat_map(markdown::code).chain(["ttl", "nodeSet", "username"]);
     let spell = |letter: char| if letter.is_uppercase() { format!("_{letter}") } else { letter.to_string() };
     keys.map(|key| format!("REDLOCK_{}", key.chars().map(spell).collect::<String>().to_uppercase())).collect()
 }

@@ -50,10 +50,9 @@ fn variables_suffice_for_tls_and_login() {
 fn urls_override_access_variables() {
     let fleet = fleet(1);
     let mut job = listed(&fleet, &["run", "-w", "20", "a", "true"]);
-    job.envs(["REDLOCK_USERNAME", "REDLOCK_PASSWORD_FILE", "REDLOCK_CA_FILE"].map(|name| (name, "sesame")));
+    job.envs(["REDLOCK_USERNAME", "REDLOCK_PASSWORD_FILE"].map(|name| (name, "sesame")));
 
-    let ran =
-        finish(job).exits(0).reports("REDLOCK_USERNAME is set, but").reports("REDLOCK_CA_FILE is set, but");
+    let ran = finish(job).exits(0).reports("REDLOCK_USERNAME is set, but");
     assert!(!ran.stderr.contains("sesame"), "{ran}");
 }
 
@@ -324,22 +323,13 @@ fn advice_on_a_prefix_shares_the_other_librarys_key() {
 }
 
 #[test]
-fn login_without_a_redis_gets_a_warning() {
-    let sandbox = Sandbox::new();
-    let file =
-        sandbox.write("lock.toml", &config(&[sandbox.nodes()], "username = 'app'\npassword = 'hunter2'"));
-
-    assert_only_warned(&file, "username, password in [lock.redlock] have no effect", "unused-setting");
-}
-
-#[test]
 fn quorum_is_not_sent_to_the_table_for_one_node() {
     let sandboxes = [(); 2].map(|()| Sandbox::new());
     let memcached = MemcachedServer::start().unwrap();
     let nodes = [memcached.url(), sandboxes[0].nodes(), sandboxes[1].nodes()];
 
     let ran = finish(configured(&nodes, "username = 'app'\npassword = 'hunter2'", &["run", "a", "true"]));
-    let ran = ran.exits(0).reports("put a login into each URL");
+    let ran = ran.exits(78).reports("put a login into each URL");
     assert!(!ran.stderr.contains("[lock.memcache]"), "{ran}");
 }
 

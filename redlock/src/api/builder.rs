@@ -24,7 +24,7 @@ use crate::api::locks::Locks;
 use crate::backend::common::typos;
 use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, Settings};
 use crate::env::Env;
-use crate::node::{Finding, Node};
+use crate::node::Node;
 use crate::protections::Protections;
 use crate::protocol::safety::restart::MaxTtlSource;
 
@@ -112,8 +112,8 @@ pub struct LocksBuilder {
     settings: Settings,
     env: Option<Arc<dyn Env>>,
     protections: Protections,
-    /// The warnings about the configuration file that the builder comes from.
-    config_warnings: Vec<Finding>,
+    /// Whether the builder comes from a configuration, and `REDLOCK_CA_FILE` is set.
+    expects_tls: bool,
     /// The texts of the warnings that were logged before the builder connects.
     logged_warnings: BTreeSet<String>,
 }
@@ -139,7 +139,7 @@ impl LocksBuilder {
     pub(crate) fn with_settings(settings: Settings) -> Self {
         Self {
             nodes: Vec::new(),
-            config_warnings: Vec::new(),
+            expects_tls: false,
             logged_warnings: BTreeSet::new(),
             prefix: None,
             access: access::CommonAccess::default(),

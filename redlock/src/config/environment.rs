@@ -149,8 +149,6 @@ pub(super) fn from_nodes(
         settings: timing::defaults(Backend::Redlock),
         quorum: None,
         start_without_quorum: false,
-        #[cfg(feature = "redis")]
-        unused_keys: Vec::new(),
     })
 }
 

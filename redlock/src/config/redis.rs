@@ -5,7 +5,7 @@ pub(super) mod nodes;
 use std::path::Path;
 
 use super::document::{Entry, Table};
-use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, access, tls};
+use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, access, tls, unused};
 use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Login;
 use crate::backend::common::typos;
@@ -17,7 +17,9 @@ const DUE_HOST: &str = "127.0.0.1";
 /// Reads the nodes of `[lock.redlock]`. Relative paths start in `folder`.
 pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {
     validate_cluster(table)?;
-    nodes::read(table, &read_common(table, RedisConfig::DEFAULT_PREFIX, folder)?)
+    let nodes = nodes::read(table, &read_common(table, RedisConfig::DEFAULT_PREFIX, folder)?)?;
+    unused::refuse(table, &nodes)?;
+    Ok(nodes)
 }
 
 /// Reads `[lock.redis]`: one Redis, a master behind sentinels, or a Cluster. Relative paths start

@@ -39,34 +39,30 @@ impl Config {
 
     /// A builder with the nodes and settings of this configuration. Nothing is connected yet.
     ///
-    /// If `REDLOCK_CA_FILE` is set, a node without TLS must reply in plain text before it gets its
-    /// password. That applies wherever the list of nodes comes from.
+    /// If `REDLOCK_CA_FILE` is set, the builder refuses a node without TLS
+    /// ([`BuildError::TlsExpected`]). That applies wherever the list of nodes comes from.
     ///
     /// # Errors
     /// [`BuildError::NotBuilt`] if the program was built without the cargo feature of the backend.
-    pub fn into_builder(mut self) -> Result<LocksBuilder, BuildError> {
+    pub fn into_builder(self) -> Result<LocksBuilder, BuildError> {
         for node in &self.nodes {
             #[allow(irrefutable_let_patterns, reason = "a build without backends has no others")]
             if let NodeConfig::NotBuilt(feature) = node {
                 return Err(BuildError::NotBuilt { feature });
             }
         }
-        if super::environment::expects_tls() {
-            self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
-        }
-        #[cfg(feature = "redis")]
-        let warnings = Vec::from_iter(super::unused::warning(&self.unused_keys, &self.nodes));
-        #[cfg(not(feature = "redis"))]
-        let warnings = Vec::new();
 
         let mut builder = LocksBuilder::with_settings(self.settings);
+        if super::environment::expects_tls() {
+            builder = builder.expect_tls();
+        }
         if let Some(size) = self.quorum {
             builder = builder.quorum(size);
         }
         if self.start_without_quorum {
             builder = builder.start_without_quorum();
         }
-        Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node).with_warnings_logged(warnings))
+        Ok(self.nodes.into_iter().fold(builder, LocksBuilder::with_node).with_warnings_logged())
     }
 }
 

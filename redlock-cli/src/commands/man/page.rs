@@ -137,6 +137,7 @@ The user for that password, with a list of URLs that have no login.
 .TP
 \\fBREDLOCK_CA_FILE\\fR
 The certificate authorities (caFile), with a list of URLs that all have TLS (rediss://).
+While it is set, a node without TLS is refused, also in a configuration file.
 .TP
 \\fBREDLOCK_FOREGROUND\\fR
 true or false: whether run and elect act as with \\-\\-foreground. The command inherits it.

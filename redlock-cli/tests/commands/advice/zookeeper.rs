@@ -76,11 +76,12 @@ fn encoded_slash_in_a_password_logs_in() {
 }
 
 #[test]
-fn dropped_login_works_where_the_advice_puts_it() {
+fn refused_login_works_where_the_advice_puts_it() {
     let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
     let login = "username = 'app'\npassword = 'hunter2'";
 
-    let ran = finish(configured(&[ensemble.url()], login, JOB)).exits(0).reports("have no effect");
+    let ran =
+        finish(configured(&[ensemble.url()], login, JOB)).exits(78).reports("none of the nodes is Redis");
     ran.reports("move the node and these keys to [lock.zookeeper]");
 
     let moved = with_own_table(&ensemble, &format!("{login}\nprefix = 'private'"), JOB).exits(0);

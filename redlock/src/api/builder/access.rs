@@ -210,6 +210,24 @@ impl LocksBuilder {
         })
     }
 
+    /// Records that `REDLOCK_CA_FILE` is set.
+    #[cfg(feature = "config")]
+    pub(crate) fn expect_tls(mut self) -> Self {
+        self.expects_tls = true;
+        self
+    }
+
+    /// Fails if the user expects TLS, and this node has none.
+    pub(super) fn refuse_missing_tls(&self, config: &mut NodeConfig) -> Result<(), BuildError> {
+        // A store in this process has no prefix, and nothing that TLS could protect.
+        let is_in_process = config.key_prefix().is_none();
+        if !self.expects_tls || is_in_process || config.has_tls() {
+            return Ok(());
+        }
+
+        Err(BuildError::TlsExpected { node: config.address() })
+    }
+
     /// Logs a warning for each setting that has no effect.
     pub(super) fn warn_of_ignored_settings(&self) {
         if self.prefix.is_some() {

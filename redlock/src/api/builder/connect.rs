@@ -290,7 +290,7 @@ impl LocksBuilder {
 
         let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
         for (index, source) in self.nodes.iter().enumerate() {
-            let config = match source {
+            let mut config = match source {
                 Source::Ready(node) => {
                     nodes.push(UserNode::wrap(node, env));
                     continue;
@@ -301,6 +301,7 @@ impl LocksBuilder {
                     self.with_access(config.clone())
                 }
             };
+            self.refuse_missing_tls(&mut config)?;
 
             let node =
                 config.with_likely_scheme(scheme).start(index, env, settings, self.protections, ensembles);

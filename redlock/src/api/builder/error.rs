@@ -113,6 +113,16 @@ pub enum BuildError {
         /// The builder's prefix.
         of_builder: String,
     },
+    /// The variable `REDLOCK_CA_FILE` asks for TLS, but a node of the configuration has none.
+    #[error(
+        "REDLOCK_CA_FILE is set, but {node} is configured without TLS, and that variable does not enable it. Ask \
+         for TLS in each URL, as in rediss://, or with caFile in a file. Otherwise unset the variable"
+    )]
+    #[non_exhaustive]
+    TlsExpected {
+        /// The node's address.
+        node: String,
+    },
     /// The same address was given twice. One node must not have two votes.
     #[error("{address} is given twice; every node must be a separate server")]
     DuplicateNode {

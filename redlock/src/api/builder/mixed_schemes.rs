@@ -1,9 +1,9 @@
 //! Protects against a mistake in lists such as `rediss://A,B,C`, where B and C have no scheme and
 //! therefore mean Redis without TLS.
 //!
-//! Such a list is not rejected, because the mix may be intended. Instead, if any setting asks for
-//! TLS, the client sends its password to a server without TLS only after that server has replied in
-//! plain text. This applies to every store.
+//! Such a list is not rejected, because the mix may be intended. Instead, if any node has TLS, the
+//! client sends its password to a server without TLS only after that server has replied in plain
+//! text. This applies to every store.
 
 use super::{LocksBuilder, NodeConfig};
 use crate::api::preflight::Report;
@@ -11,15 +11,9 @@ use crate::node::Code;
 
 impl LocksBuilder {
     /// Guesses the scheme that the user may have forgotten on some nodes. This is a TLS scheme if
-    /// any node or setting uses TLS. Otherwise it is the first node's scheme, unless that is plain
-    /// Redis.
+    /// any node uses TLS. Otherwise it is the first node's scheme, unless that is plain Redis.
     pub(super) fn likely_scheme(&self) -> Option<&'static str> {
         if let Some(scheme) = self.tls_scheme() {
-            return Some(scheme);
-        }
-
-        // A setting can ask for TLS even though it does not apply to any of the nodes.
-        if let Some(scheme) = self.node_configs().find_map(|mut node| node.access_mut()?.likely_scheme) {
             return Some(scheme);
         }
 
@@ -70,22 +64,12 @@ impl LocksBuilder {
 }
 
 impl NodeConfig {
-    /// Records that a setting asks for TLS, although it does not apply to this node.
-    #[cfg(feature = "config")]
-    pub(crate) fn expect_tls(&mut self) {
-        let scheme = if self.has_tls() { None } else { self.schemes().map(|(_, tls)| tls) };
-        if let Some(access) = self.access_mut() {
-            access.likely_scheme = scheme;
-        }
-    }
-
     /// Records the scheme that the user may have meant for this node, so that it does not send a
     /// plain-text password to a server that expects TLS.
     pub(super) fn with_likely_scheme(mut self, scheme: Option<&'static str>) -> Self {
         let own = self.scheme();
         let own_tls = self.schemes().map(|(_, tls)| tls);
         let Some(access) = self.access_mut() else { return self };
-        let scheme = scheme.or(access.likely_scheme);
 
         // An address without a scheme defaults to Redis, so the user may have meant any store.
         if own == Some("redis") {

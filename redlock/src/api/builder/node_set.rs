@@ -56,7 +56,9 @@ impl LocksBuilder {
         // The text may be the URL of a node that is already listed. Start the node to get its
         // address, and compare that.
         if listed_at.is_none() {
-            let config = self.complete(self.config_of_url(text)?);
+            let mut config = self.complete(self.config_of_url(text)?);
+            self.refuse_missing_tls(&mut config)?;
+
             let node = config.start(nodes.len(), &env, &settings, self.protections, &mut Vec::new())?;
             listed_at = nodes.iter().position(|known| known.address() == node.address());
             if listed_at.is_none() {

@@ -26,7 +26,7 @@ impl LocksBuilder {
     /// The library also logs them. They do not stop a [strict](Self::strict) client, unless they
     /// have the code `look-alike-character`.
     pub fn warnings(&self) -> Vec<Finding> {
-        let mut warnings = self.config_warnings.clone();
+        let mut warnings: Vec<Finding> = Vec::new();
         for warning in self.node_configs().flat_map(|node| find(&node)) {
             let is_new = warnings.iter().all(|known| known.text() != warning.text());
             if is_new {
@@ -36,11 +36,9 @@ impl LocksBuilder {
         warnings
     }
 
-    /// Adds the warnings about a configuration file. Logs all warnings now, instead of each time
-    /// that the builder connects.
+    /// Logs the warnings now, instead of each time that the builder connects.
     #[cfg(feature = "config")]
-    pub(crate) fn with_warnings_logged(mut self, of_config: Vec<Finding>) -> Self {
-        self.config_warnings = of_config;
+    pub(crate) fn with_warnings_logged(mut self) -> Self {
         self.logged_warnings = self.log_warnings();
         self
     }

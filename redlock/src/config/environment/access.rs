@@ -75,12 +75,9 @@ pub(super) fn set_ca_file(
     let Some(path) = non_empty(lookup(CA_FILE)) else { return Ok(()) };
     let servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
     let with_tls = servers.iter().filter(|server| server.tls.is_some()).count();
+
+    // The builder refuses the nodes that stay without TLS.
     if with_tls == 0 || with_tls != list.matches("://").count() {
-        events::setting_ignored(
-            CA_FILE,
-            "it needs URLs with TLS",
-            "write rediss:// for each node, or unset it",
-        );
         return Ok(());
     }
 

@@ -102,10 +102,7 @@ fn read_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> R
     match backend_of(text) {
         Some("redis") | None => Ok(NodeConfig::Redis(Box::new(parse_redis(text, common, password)?))),
         Some(_) => {
-            let mut node = NodeConfig::from_url_with(text, password).map_err(|error| error.to_string())?;
-            if common.has_tls() {
-                node.expect_tls();
-            }
+            let node = NodeConfig::from_url_with(text, password).map_err(|error| error.to_string())?;
             Ok(node.prefix(&common.prefix))
         }
     }
