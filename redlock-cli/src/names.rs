@@ -1,11 +1,26 @@
-//! Warns of lock names that were probably damaged by a template or an environment file.
+//! Recognises lock names that were probably damaged by a template or an environment file.
 //!
-//! They are neither rejected nor corrected, because running clients may hold locks with them.
+//! They are never corrected, because running clients may hold locks with them.
 
 use redlock::LockName;
 
+use crate::exit::CliError;
 use crate::log;
 
+/// Fails if a job with this name would probably not exclude its other runs.
+pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
+    let text = String::from_utf8_lossy(name.as_bytes());
+    if let Some(damage) = name.likely_mistake() {
+        return Err(CliError::Usage(format!(
+            "the name {text:?} {damage}, so this job would not exclude those with the intended name. Correcting \
+             it moves the lock, so stop every client that has this setting first"
+        )));
+    }
+
+    Ok(())
+}
+
+/// For subcommands that accept every name, because a program can hold a lock with any.
 pub(crate) fn warn_if_damaged(name: &LockName) {
     let Some(damage) = name.likely_mistake() else { return };
 

@@ -107,6 +107,10 @@ impl Source {
 
     /// The builder with all options and variables applied. `None` if nothing names any nodes.
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
+        if self.has_node_option() {
+            variables::refuse_unread()?;
+        }
+
         variables::record_unused(self.unused_variables(false));
         // The library logs them if it reads the environment.
         if !log::is_on() || self.has_node_option() {
@@ -244,6 +248,7 @@ impl LockSource {
     /// As [`builder`](Self::builder), for a caller that reports the builder's warnings itself.
     pub(crate) fn quiet_builder(&self) -> Result<LocksBuilder, CliError> {
         let builder = if self.local {
+            variables::refuse_unread()?;
             variables::record_unused(self.source.unused_variables(true));
             variables::warn();
             Locks::builder().file(local::directory()?)

@@ -38,10 +38,10 @@
 //! * `REDLOCK_USERNAME` needs a password, and URLs without a login.
 //! * An empty variable is an error, except for `REDLOCK_USERNAME`, `REDLOCK_PASSWORD_FILE` and
 //!   `REDLOCK_CA_FILE`. The first two are ignored with a warning if they do not apply.
-//! * A variable that is not read, such as `REDLOCK_PREFIX` or `REDLOCK_TTL`, only causes a warning.
+//! * A variable that is not read, such as `REDLOCK_TTL`, causes a warning, unless it is
+//!   [refused](#values-that-are-refused).
 //! * A host that looks like a port, as in `HOST:7001,7002`, or like the `null` of a template causes
-//!   a warning. So does a prefix or directory with a line break, surrounding spaces or quotes, or
-//!   an unexpanded variable or `~`, and a prefix that ends with a separator.
+//!   a warning. So does a prefix that ends with a separator. These do not stop a strict client.
 //! * If one node of a list has TLS, a server without TLS must reply in plain text before it gets
 //!   its password. That applies to every store and for sentinels. A list without any TLS sends the
 //!   password immediately.

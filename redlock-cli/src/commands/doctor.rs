@@ -192,7 +192,7 @@ impl Args {
         for Ignored { what, advice } in variables::ignored() {
             report.add(codes::finding(codes::UNUSED_SETTING, Severity::Warning, None, what, Some(advice)));
         }
-        for note in notes(builder, &report) {
+        for note in notes(builder) {
             report.add(note);
         }
 
@@ -220,18 +220,13 @@ impl Args {
     }
 }
 
-/// The builder's warnings about the configuration, unless the report has their causes. They are
-/// notes, because the settings may be intended, and must not fail a scheduled check.
-fn notes(builder: &LocksBuilder, report: &Report) -> Vec<Finding> {
-    let mut notes = Vec::new();
-    for warning in builder.warnings() {
-        let code = warning.code();
-        if code == codes::LOOK_ALIKE_CHARACTER && has(report, code) {
-            continue;
-        }
-        notes.push(codes::finding(code, Severity::Note, None, warning.text().to_owned(), warning.advice()));
-    }
-    notes
+/// The builder's warnings about the configuration. They are notes, because the settings may be
+/// intended, and must not fail a scheduled check.
+fn notes(builder: &LocksBuilder) -> Vec<Finding> {
+    let note = |warning: &Finding| {
+        codes::finding(warning.code(), Severity::Note, None, warning.text().to_owned(), warning.advice())
+    };
+    builder.warnings().iter().map(note).collect()
 }
 
 /// A warning for a node whose vote does not count, unless the report has the cause. Other obstacles

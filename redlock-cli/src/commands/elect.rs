@@ -159,7 +159,7 @@ impl Args {
     /// Refuses wrong options at the start. Some would otherwise fail only when this candidate
     /// leads.
     fn validate(&self) -> Result<(), CliError> {
-        names::warn_if_damaged(&self.election_name()?);
+        names::validate(&self.election_name()?)?;
         self.check.validate()?;
 
         let max_bytes = Term::MAX_VALUE_BYTES;

@@ -190,11 +190,8 @@ struct Attempt {
 /// Starts the keeper, which does the work.
 pub(crate) fn run(args: &Args) -> ExitCode {
     args.telemetry.start_log(args.verbose);
-    match args.lock_name() {
-        Ok(name) => {
-            names::warn_if_damaged(&name);
-            supervise::front(&args.signals, Workload::Job, || ())
-        }
+    match args.lock_name().and_then(|name| names::validate(&name)) {
+        Ok(()) => supervise::front(&args.signals, Workload::Job, || ()),
         Err(error) => error.report(),
     }
 }

@@ -1,5 +1,7 @@
 //! Settings that would lead to other locks, or show a password, are refused. The remedies work.
 
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
 use futures::executor::block_on;
@@ -210,4 +212,144 @@ fn ca_file_variable_needs_tls_on_every_node() {
     let keys = format!("caFile = {:?}\nrestartGuard = false", certificates.text("ca.crt"));
     let job = configured(&[server.tls_url().unwrap()], &keys, JOB);
     finish(with_ca(job)).exits(0).reports("REDLOCK_CA_FILE is set, but has no effect");
+}
+
+/// Texts that a template or an environment file has damaged, each with a part of its error.
+const DAMAGED: [(&str, &str); 7] = [
+    ("app\r", "carriage return"),
+    ("app ", "white space"),
+    ("\"app\"", "quotation marks"),
+    ("${APP}", "not expanded"),
+    ("job-$(APP)", "not expanded"),
+    ("{{ app }}", "not expanded"),
+    ("%APP%", "not expanded"),
+];
+
+#[test]
+fn damaged_prefix_or_directory_is_refused() {
+    let sandbox = Sandbox::new();
+    let others = [("$APP", "not expanded"), ("null", "not set"), ("a\u{2013}b", "U+2013")];
+
+    for (text, cause) in DAMAGED.into_iter().chain(others) {
+        let prefix = config(&[sandbox.nodes()], &format!("prefix = {text:?}"));
+        assert_file_refused(&sandbox, &prefix, &["the prefix", cause, STOP_FIRST]);
+
+        let directory = format!("[lock.file]\nprefix = 'a'\ndirectory = {text:?}");
+        assert_file_refused(&sandbox, &directory, &["the directory", cause, STOP_FIRST]);
+        assert!(!sandbox.path(text).exists());
+    }
+
+    assert_file_refused(&sandbox, "[lock.file]\nprefix = 'a'\ndirectory = '~/locks'", &["only a shell"]);
+}
+
+#[test]
+fn damaged_prefix_is_not_shown_if_it_may_have_a_secret() {
+    let sandbox = Sandbox::new();
+    let text = config(&[sandbox.nodes()], &format!("prefix = \"app\\nPASSWORD={SECRET}\""));
+
+    assert_file_refused(&sandbox, &text, &["the prefix contains a carriage return"]);
+}
+
+#[test]
+fn unusual_prefixes_and_names_are_accepted() {
+    let sandbox = Sandbox::new();
+
+    for text in ["shop:", "V$SESSION", "{orders}", "o'brien", "Outer$Inner{1}", "'a' or 'b'"] {
+        let job = configured(&[sandbox.nodes()], &format!("prefix = {text:?}"), &["run", text, "true"]);
+        assert_eq!(finish(job).exits(0).stderr, "");
+    }
+    for name in ["$SYS", "null"] {
+        assert_eq!(finish(sandbox.run(&[name, "true"])).exits(0).stderr, "");
+    }
+}
+
+#[test]
+fn odd_folder_is_reached_by_a_relative_path_or_a_link() {
+    let sandbox = Sandbox::new();
+    fs::create_dir(sandbox.path("${APP}")).unwrap();
+    let table =
+        |directory| format!("[lock.file]\nprefix = 'a'\nnodeTimeout = '3s'\ndirectory = '{directory}'");
+    let with_file = |arguments: &[&str], name, directory| {
+        let mut command = redlock(arguments);
+        command.env("REDLOCK_CONFIG", sandbox.write(name, &table(directory)));
+        command
+    };
+    let _holder = hold(with_file(&["run"], "${APP}/lock.toml", "locks"));
+
+    finish(with_file(RIVAL, "lock.toml", "${APP}/locks")).exits(78).reports("symbolic link");
+    symlink(sandbox.path("${APP}"), sandbox.path("link")).unwrap();
+    finish(with_file(RIVAL, "lock.toml", "link/locks")).exits(9);
+}
+
+#[test]
+fn job_with_a_damaged_name_is_refused() {
+    let sandbox = Sandbox::new();
+
+    for (name, cause) in DAMAGED {
+        for subcommand in ["run", "elect"] {
+            let ran = finish(sandbox.redlock(subcommand, &[name, "touch", "ran"])).exits(64);
+            assert_says(&ran, &["the name", cause, STOP_FIRST]);
+        }
+    }
+    assert!(!sandbox.path("ran").exists());
+}
+
+#[test]
+fn library_and_queries_accept_a_damaged_name() {
+    let sandbox = Sandbox::new();
+    let locks = client(&[sandbox.nodes()]).build_blocking().unwrap();
+    let _guard = locks.lock("${JOB}").acquire().unwrap();
+    finish(sandbox.redlock("status", &["${JOB}"])).exits(0).prints("held by");
+
+    for (subcommand, rest) in [("status", &[][..]), ("observe", &["--once"]), ("reset", &[]), ("revoke", &[])]
+    {
+        let ran = finish(sandbox.redlock(subcommand, &[&["${FREE}"], rest].concat()));
+        let ordinary = finish(sandbox.redlock(subcommand, &[&["free"], rest].concat()));
+
+        assert_eq!(ran.code, ordinary.code, "{ran}");
+        assert_eq!(
+            ran.stderr.matches("warning: the name \"${FREE}\" contains a variable").count(),
+            1,
+            "{ran}"
+        );
+    }
+}
+
+pub(crate) const REFUSED_VARIABLES: [&str; 8] = [
+    "REDLOCK_ADDRS",
+    "REDLOCK_DB",
+    "REDLOCK_DIRECTORY",
+    "REDLOCK_MASTER_NAME",
+    "REDLOCK_MAX_TTL",
+    "REDLOCK_PREFIX",
+    "REDLOCK_TAKEOVER_DELAY",
+    "REDLOCK_TLS",
+];
+
+#[test]
+fn unread_variable_that_matters_is_refused() {
+    let sandbox = Sandbox::new();
+
+    for name in REFUSED_VARIABLES {
+        // The library reads the environment unless an option names the nodes.
+        let of_library = finish(sandbox.run(&["a", "true"]).env(name, SECRET)).exits(78);
+        assert_says(&of_library, &[name, "unset or rename it", STOP_FIRST]);
+
+        let with_option = |subcommand: &str| {
+            let mut command = redlock([subcommand, "--nodes", &sandbox.nodes()]);
+            command.env(name, SECRET);
+            command
+        };
+        assert_refused(with_option, &[&of_library.stderr]);
+        finish(redlock(["run", "--local", "a", "true"]).env(name, SECRET))
+            .exits(78)
+            .reports(&of_library.stderr);
+    }
+}
+
+#[test]
+fn script_may_have_its_own_ttl_variable() {
+    let sandbox = Sandbox::new();
+
+    finish(sandbox.run(&["a", "true"]).env("REDLOCK_TTL", "5")).exits(0).reports("has no effect");
 }

@@ -6,6 +6,7 @@ use redlock::testing::servers::{RedisFleet, RedisSentinels, RedisServer};
 use redlock_testkit::markdown;
 use redlock_testkit::support::steady_sentinels;
 
+use crate::refusals::REFUSED_VARIABLES;
 use crate::support::{
     Process, Sandbox, assert_no_password, client, eventually, finish, fleet, listed, on, redlock,
 };
@@ -149,8 +150,10 @@ fn unread_variables() -> Vec<String> {
 
 #[test]
 fn ignored_variables_get_one_warning() {
-    let (sandbox, names) = (Sandbox::new(), unread_variables());
+    let (sandbox, mut names) = (Sandbox::new(), unread_variables());
     assert!(names.contains(&"REDLOCK_PREFIX".to_owned()));
+    names.retain(|name| !REFUSED_VARIABLES.contains(&name.as_str()));
+
     for (mut command, code) in [
         (sandbox.run(&["a", "true"]), 0),
         (sandbox.run(&["--log", "text", "a", "true"]), 0),

@@ -158,51 +158,6 @@ fn wrapped_lists_name_the_same_nodes() {
     holder.finish().exits(0);
 }
 
-/// Texts that a template or an environment file has damaged, each with a part of its warning.
-const DAMAGED: [(&str, &str); 7] = [
-    ("app\r", "carriage return"),
-    ("app ", "white space"),
-    ("\"app\"", "quotation marks"),
-    ("${APP}", "not expanded"),
-    ("job-$(APP)", "not expanded"),
-    ("{{ app }}", "not expanded"),
-    ("%APP%", "not expanded"),
-];
-
-#[test]
-fn damaged_name_or_prefix_gets_one_warning() {
-    let sandbox = Sandbox::new();
-    let with_prefix = |prefix: &str, arguments: &[&str]| {
-        finish(configured(&[sandbox.nodes()], &format!("prefix = {prefix:?}"), arguments)).exits(0)
-    };
-
-    for (text, cause) in DAMAGED {
-        for ran in [with_prefix("app", &["run", text, "true"]), with_prefix(text, &["run", "a", "true"])] {
-            assert_eq!(ran.stderr.matches(cause).count(), 1, "{ran}");
-        }
-    }
-
-    let logged = with_prefix("${APP}", &["run", "--log", "json", "${JOB}", "true"]);
-    assert_eq!(logged.stderr.matches("not expanded").count(), 2, "{logged}");
-    assert!(logged.stderr.lines().all(|line| line.starts_with('{')), "{logged}");
-    for harmless in ["o'brien", "Outer$Inner{1}", "MSSQL$SQLEXPRESS", "$SYS", "'a' or 'b'"] {
-        assert_eq!(with_prefix(harmless, &["run", harmless, "true"]).stderr, "");
-    }
-}
-
-#[test]
-fn every_subcommand_warns_of_a_damaged_name() {
-    let sandbox = Sandbox::new();
-
-    for (subcommand, rest) in
-        [("elect", &["true"][..]), ("status", &[]), ("observe", &["--once"]), ("reset", &[]), ("revoke", &[])]
-    {
-        let ran = finish(sandbox.redlock(subcommand, &[&["${JOB}"], rest].concat()));
-
-        assert_eq!(ran.stderr.matches("the name \"${JOB}\" contains a variable").count(), 1, "{ran}");
-    }
-}
-
 #[test]
 fn port_in_place_of_a_host_gets_a_warning() {
     let sandbox = Sandbox::new();
@@ -256,15 +211,12 @@ fn assert_only_warned(file: &Path, warning: &str, code: &str) {
 }
 
 #[test]
-fn directory_that_needs_a_shell_gets_a_warning_and_keeps_its_meaning() {
-    for folder in ["~", "$HOME"] {
-        let sandbox = Sandbox::new();
-        let file = sandbox
-            .write("lock.toml", &format!("[lock.file]\ndirectory = '{folder}/locks'\nnodeTimeout = '3s'"));
+fn tilde_within_a_directory_gets_a_warning_and_keeps_its_meaning() {
+    let sandbox = Sandbox::new();
+    let file = sandbox.write("lock.toml", "[lock.file]\ndirectory = 'a/~/locks'\nnodeTimeout = '3s'");
 
-        assert_only_warned(&file, &format!("has a folder named \"{folder}\""), "suspicious-location");
-        assert!(sandbox.path(folder).join("locks").is_dir());
-    }
+    assert_only_warned(&file, "has a folder named \"~\"", "suspicious-location");
+    assert!(sandbox.path("a/~/locks").is_dir());
 }
 
 #[test]
@@ -294,10 +246,10 @@ fn last_separator_is_harmless_in_a_directory() {
 
 #[test]
 fn doctor_warns_on_stderr_without_a_text_report() {
-    const WARNING: &str = "contains a variable that was not expanded";
+    const WARNING: &str = "has a folder named";
     let sandbox = Sandbox::new();
     let run = |arguments: &[&str]| {
-        finish(configured(&[sandbox.nodes()], "prefix = '${APP}'\nmaxExpiration = '30s'", arguments))
+        finish(configured(&[format!("{}/~", sandbox.nodes())], "maxExpiration = '30s'", arguments))
     };
     run(&["run", "a", "true"]).exits(0);
 
@@ -331,19 +283,6 @@ fn quorum_is_not_sent_to_the_table_for_one_node() {
     let ran = finish(configured(&nodes, "username = 'app'\npassword = 'hunter2'", &["run", "a", "true"]));
     let ran = ran.exits(78).reports("put a login into each URL");
     assert!(!ran.stderr.contains("[lock.memcache]"), "{ran}");
-}
-
-#[test]
-fn trailing_space_is_reported_once() {
-    let sandbox = Sandbox::new();
-    let run = |arguments: &[&str]| finish(configured(&[sandbox.nodes()], "prefix = 'app '", arguments));
-
-    let logged = run(&["run", "--log", "text", "a", "true"]).exits(0);
-    let doctor = run(&["doctor"]).exits(1).prints("[look-alike-character]");
-
-    for ran in [logged, doctor] {
-        assert_eq!(format!("{}{}", ran.stdout, ran.stderr).matches("white space").count(), 1, "{ran}");
-    }
 }
 
 #[test]

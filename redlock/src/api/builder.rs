@@ -5,7 +5,7 @@ mod connect;
 mod error;
 mod init;
 mod inspect;
-mod look_alikes;
+mod location;
 mod max_ttl;
 mod mixed_schemes;
 mod node_config;
@@ -249,7 +249,8 @@ impl LocksBuilder {
     /// [`node`](LocksBuilder::node) keeps the prefix that it was started with.
     ///
     /// All clients of a lock must use the same prefix. Prefix `a` with name `b:c` is the same lock
-    /// as prefix `a:b` with name `c`.
+    /// as prefix `a:b` with name `c`. A prefix that looks damaged, such as `${APP}`, is refused
+    /// with [`BuildError::DamagedLocation`].
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.prefix = Some(prefix.into());
         self

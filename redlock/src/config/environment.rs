@@ -30,6 +30,19 @@ const PASSWORD_FILE: &str = "REDLOCK_PASSWORD_FILE";
 const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
 const USERNAME: &str = "REDLOCK_USERNAME";
 
+/// Variables that are not read, although a client that ignores one would use other locks, or
+/// protect them less. The command has the same list for its options, in `source/variables.rs`.
+const REFUSED: [&str; 8] = [
+    "REDLOCK_ADDRS",
+    "REDLOCK_DB",
+    "REDLOCK_DIRECTORY",
+    "REDLOCK_MASTER_NAME",
+    "REDLOCK_MAX_TTL",
+    "REDLOCK_PREFIX",
+    "REDLOCK_TAKEOVER_DELAY",
+    "REDLOCK_TLS",
+];
+
 /// Reads the variables. `lookup` returns the value of a variable.
 pub(super) fn load(
     lookup: impl Fn(&str) -> Option<OsString>,
@@ -69,12 +82,22 @@ fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
     config.with_max_ttl(max).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
 }
 
-/// Warns of variables that spell a setting, but are not read. Reading one that is set by accident
-/// could move a lock to another key.
+/// Fails if one of the [`REFUSED`] variables is set. Reading it instead would move the locks of
+/// running clients.
+pub(super) fn refuse_unread(lookup: impl Fn(&str) -> Option<OsString>) -> Result<(), ConfigError> {
+    let Some(name) = REFUSED.into_iter().find(|name| lookup(name).is_some()) else { return Ok(()) };
+
+    let problem = "this variable is not read, so the client would run without that setting; unset or rename it, \
+                   which keeps the locks where they are. To apply the setting in another way, stop every client \
+                   that has this setting first";
+    Err(error(name, problem))
+}
+
+/// Warns of the other variables that spell a setting, but are not read.
 pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
     let keys = Backend::ALL.into_iter().flat_map(Backend::own_keys).chain(timing::KEYS);
     let methods = unknown::METHODS.map(|(method, _)| method);
-    let names: BTreeSet<_> = keys.chain(methods).chain(["tls", "user"]).map(variable_of).collect();
+    let names: BTreeSet<_> = keys.chain(methods).chain(["user"]).map(variable_of).collect();
     for name in names.iter().filter(|name| lookup(name).is_some()) {
         match name.as_str() {
             NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF | PASSWORD_FILE => {}

@@ -108,6 +108,7 @@ impl Reader {
     /// # Errors
     /// As [`Config::from_env`].
     pub fn env(&self) -> Result<Option<Config>, ConfigError> {
+        environment::refuse_unread(|name| std::env::var_os(name))?;
         environment::warn_of_ignored(|name| std::env::var_os(name));
         environment::load(|name| std::env::var_os(name), self)
     }

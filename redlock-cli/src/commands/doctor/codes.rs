@@ -39,7 +39,6 @@ codes! {
     #[cfg(test)]
     BORROWED:
     CLOCK_OFFSET = "clock-offset",
-    LOOK_ALIKE_CHARACTER = "look-alike-character",
     NODE_SET_CONFLICT = "node-set-conflict",
     NO_QUORUM = "no-quorum",
     NO_RESTART_GUARD = "no-restart-guard",

@@ -144,6 +144,9 @@ true or false: whether run and elect act as with \\-\\-foreground. The command i
 .TP
 \\fBNO_COLOR\\fR
 If it is set and not empty, the output has no colours.
+.PP
+REDLOCK_ADDRS, REDLOCK_DB, REDLOCK_DIRECTORY, REDLOCK_MASTER_NAME, REDLOCK_MAX_TTL, REDLOCK_PREFIX, REDLOCK_TAKEOVER_DELAY and REDLOCK_TLS are not read.
+It is an error to set one, because the command would run without that setting.
 ";
 
 /// Paragraphs of notes. One with a heading (`Examples:`) becomes a section, and keeps its lines.

@@ -212,9 +212,7 @@ impl LocksBuilder {
         let mut report = Box::pin(checks).await;
 
         let mut findings = report.refused(self.strict);
-        if self.strict {
-            findings.extend(self.look_alike_warnings());
-        } else {
+        if !self.strict {
             // Ignore findings about nodes whose probe failed. Those nodes cannot vote until they
             // pass these checks later.
             for node in failed {
@@ -301,6 +299,7 @@ impl LocksBuilder {
                     self.with_access(config.clone())
                 }
             };
+            config.refuse_damaged_location()?;
             self.refuse_missing_tls(&mut config)?;
 
             let node =

@@ -113,6 +113,18 @@ pub enum BuildError {
         /// The builder's prefix.
         of_builder: String,
     },
+    /// A prefix or directory looks damaged: it has an unexpanded variable, for example, or a
+    /// carriage return. The client would not exclude those with the intended value.
+    #[error("{}", explain_damage(setting, value.as_deref(), problem))]
+    #[non_exhaustive]
+    DamagedLocation {
+        /// `prefix` or `directory`.
+        setting: &'static str,
+        /// Its value, unless that may contain a secret.
+        value: Option<String>,
+        /// What is wrong with it.
+        problem: String,
+    },
     /// The variable `REDLOCK_CA_FILE` asks for TLS, but a node of the configuration has none.
     #[error(
         "REDLOCK_CA_FILE is set, but {node} is configured without TLS, and that variable does not enable it. Ask \
@@ -187,6 +199,18 @@ pub enum BuildError {
 }
 
 debug_as_message!(BuildError);
+
+fn explain_damage(setting: &str, value: Option<&str>, problem: &str) -> String {
+    let value = value.map(|value| format!(" {value:?}")).unwrap_or_default();
+    let alternative = match setting {
+        "directory" => ". If the directory really has this name, reach it through a symbolic link",
+        _ => "",
+    };
+    format!(
+        "the {setting}{value} {problem}, so this client would not exclude those with the intended value. \
+         Correcting it moves the locks, so stop every client that has this setting first{alternative}"
+    )
+}
 
 fn explain_failed_start(error: &io::Error) -> String {
     use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};

@@ -130,9 +130,6 @@ impl LocksBuilder {
         let identities = preflight::probe(&env, nodes, criteria).await;
         let restart_guard = self.restart_guard_state(quorum, &settings, &env, nodes, &identities);
         let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
-        for warning in self.look_alike_warnings() {
-            report.add(warning);
-        }
         self.add_plain_text_warnings(&mut report);
 
         // Add the restart guard's own reasons why a node cannot vote.

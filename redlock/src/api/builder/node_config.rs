@@ -209,11 +209,12 @@ impl NodeConfig {
         }
     }
 
-    /// The settings that decide where this node stores a lock, each with its name.
+    /// The settings that decide where this node stores a lock, as the user wrote them, each with
+    /// its name.
     pub(crate) fn location(&self) -> Vec<(&'static str, &str)> {
         let directory = match self {
             #[cfg(feature = "file")]
-            Self::File(config) => config.directory.to_str(),
+            Self::File(config) => config.given_directory.to_str(),
             _ => None,
         };
 

@@ -57,6 +57,7 @@ impl LocksBuilder {
         // address, and compare that.
         if listed_at.is_none() {
             let mut config = self.complete(self.config_of_url(text)?);
+            config.refuse_damaged_location()?;
             self.refuse_missing_tls(&mut config)?;
 
             let node = config.start(nodes.len(), &env, &settings, self.protections, &mut Vec::new())?;

@@ -1,30 +1,21 @@
-//! Warns of settings that are valid, but were probably damaged by a template or an environment
-//! file, or copied from elsewhere.
+//! Warns of settings that are probably mistakes, but may be intended.
 //!
-//! They are neither rejected nor corrected, because running clients may hold locks with them. The
-//! warnings are only logged, because `strict` must accept them.
+//! The warnings are only logged, because `strict` must accept them. Damaged values are
+//! [refused](super::location) instead.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
-use super::{LocksBuilder, NodeConfig, look_alikes};
-use crate::backend::common::typos;
-use crate::id::damage;
+use super::location::NO_VALUE;
+use super::{LocksBuilder, NodeConfig};
 use crate::node::{Code, Finding};
 use crate::telemetry::events;
 
-/// The words that programs and templates print for a value that is not set.
-const NO_VALUE: [&str; 4] = ["null", "undefined", "none", "nil"];
-
-const LOCATION_ADVICE: &str = "it is used as it is, so clients with the intended value use other locks. Stop \
-                               the clients that have this one, and correct it";
-
 impl LocksBuilder {
-    /// The warnings about settings that are valid, but probably mistakes, such as a prefix with an
-    /// unexpanded variable. It needs no connection, and each warning appears once.
+    /// The warnings about settings that are valid, but probably mistakes, such as a host name that
+    /// looks like a port. It needs no connection, and each warning appears once.
     ///
-    /// The library also logs them. They do not stop a [strict](Self::strict) client, unless they
-    /// have the code `look-alike-character`.
+    /// The library also logs them. They do not stop a [strict](Self::strict) client.
     pub fn warnings(&self) -> Vec<Finding> {
         let mut warnings: Vec<Finding> = Vec::new();
         for warning in self.node_configs().flat_map(|node| find(&node)) {
@@ -66,12 +57,12 @@ fn find(node: &NodeConfig) -> Vec<Finding> {
     let mut found: Vec<_> =
         node.endpoints().iter().filter_map(|server| suspicious_host(&server.host)).collect();
     for (setting, text) in node.location() {
-        let of_setting = match setting {
+        let warning = match setting {
             "directory" => unexpanded_path(text),
             _ if may_share_keys(node) => trailing_separator(text),
             _ => None,
         };
-        found.extend(damaged(setting, text).or(of_setting));
+        found.extend(warning);
     }
     found
 }
@@ -93,24 +84,10 @@ fn suspicious_host(host: &str) -> Option<Finding> {
     Some(Code::SuspiciousHost.warning(what).with_advice(advice))
 }
 
-fn damaged(setting: &str, text: &str) -> Option<Finding> {
-    if typos::look_alike(text).is_some() {
-        return look_alikes::finding(setting, text);
-    }
-
-    let is_unset = NO_VALUE.iter().any(|word| text.eq_ignore_ascii_case(word));
-    let problem = if is_unset { "looks like a value that was not set" } else { damage::describe(text)? };
-
-    // Preflight reports surrounding white space too, and one cause has one code.
-    let code = if text == text.trim() { Code::SuspiciousLocation } else { Code::LookAlikeCharacter };
-    Some(code.warning(format!("the {setting} {text:?} {problem}")).with_advice(LOCATION_ADVICE))
-}
-
-/// The warning for a path that only a shell would expand, such as `~/locks` or `$HOME/locks`.
+/// The warning for a path such as `/~/locks`, which comes from `file:///~/locks`. A `~` at the
+/// start of a path is refused.
 fn unexpanded_path(path: &str) -> Option<Finding> {
-    let needs_shell =
-        |part: &&str| part.starts_with('~') || part.strip_prefix('$').is_some_and(damage::is_variable_name);
-    let folder = path.split('/').find(needs_shell)?;
+    let folder = path.split('/').skip(1).find(|folder| folder.starts_with('~'))?;
 
     let what = format!(
         "the directory {path:?} has a folder named {folder:?}, because only a shell would expand that"

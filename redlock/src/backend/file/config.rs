@@ -14,6 +14,8 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileConfig {
     pub(crate) directory: PathBuf,
+    /// The directory as the user wrote it, without the folder of the configuration file.
+    pub(crate) given_directory: PathBuf,
     prefix: String,
     /// Overrides the detected boot id and time namespace, for tests.
     machine: Option<Machine>,
@@ -71,8 +73,10 @@ impl FileConfig {
     /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are
     /// refused, and a user's files in `/dev/shm` are removed when they log out.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
+        let directory = directory.into();
         Self {
-            directory: directory.into(),
+            given_directory: directory.clone(),
+            directory,
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             machine: None,
             must_exist: false,

@@ -16,22 +16,22 @@ use redlock_testkit::support::{builder, connect, patient};
 use crate::bad_input::{refused, urls};
 
 #[test]
-fn a_look_alike_in_a_prefix_or_directory_is_a_warning() {
+fn damaged_prefix_or_directory_is_refused() {
     let server = RedisServer::start().unwrap();
     let directory = FileConfig::new(server.directory().join("my\u{a0}locks"));
-    for (builder, warning) in [
+    for (builder, cause) in [
         (
             urls([&server.admin_url()]).prefix("app\u{a0}"),
-            r#"prefix "app\u{a0}", U+00A0 only looks like a space"#,
+            r#"prefix "app\u{a0}" has a wrong character: U+00A0"#,
         ),
         (urls([&server.admin_url()]).prefix("app "), "begins or ends with white space"),
-        (patient().file(directory), r#"my\u{a0}locks", U+00A0"#),
+        (patient().redis(RedisConfig::new("127.0.0.1").port(server.port()).prefix("${APP}")), "not expanded"),
+        (patient().file(directory), r#"my\u{a0}locks" has a wrong character"#),
     ] {
-        block_on(builder.clone().build()).unwrap();
-        let report = block_on(async { builder.preflight(&builder.look().await.unwrap()).await }).unwrap();
-        assert!(report.findings().iter().any(|found| found.text().contains(warning)), "{report}");
-        let error = refused(builder.strict(true)).to_string();
-        assert!(error.contains(warning), "{error}");
+        assert!(matches!(block_on(builder.look()), Err(BuildError::DamagedLocation { .. })));
+        assert!(matches!(builder.clone().init_blocking(), Err(BuildError::DamagedLocation { .. })));
+        let error = refused(builder).to_string();
+        assert!(error.contains(cause), "{error}");
     }
 }
 

@@ -1,0 +1,78 @@
+//! Refuses a prefix or directory that a template, an environment file or a copy has damaged.
+//!
+//! A client with such a value would not exclude the clients that have the intended one. The value
+//! is never corrected, because running clients may hold locks with it.
+
+use super::{BuildError, NodeConfig};
+use crate::backend::common::typos;
+use crate::id::damage;
+
+/// The words that programs and templates print for a value that is not set.
+pub(super) const NO_VALUE: [&str; 4] = ["null", "undefined", "none", "nil"];
+
+impl NodeConfig {
+    /// Fails if a setting that decides where this node stores a lock is damaged.
+    pub(super) fn refuse_damaged_location(&self) -> Result<(), BuildError> {
+        for (setting, text) in self.location() {
+            let Some(problem) = describe_damage(setting, text) else { continue };
+
+            // A lost line break or quote can join the value with a URL or with the next variable.
+            let may_have_secret = text.contains(['@', '=']);
+            let value = (!may_have_secret).then(|| text.to_owned());
+            return Err(BuildError::DamagedLocation { setting, value, problem });
+        }
+
+        Ok(())
+    }
+}
+
+/// Describes what is wrong with the value of a setting, in words that follow it.
+fn describe_damage(setting: &str, text: &str) -> Option<String> {
+    if let Some(character) = typos::look_alike(text) {
+        return Some(format!("has a wrong character: {character}"));
+    }
+    if let Some(problem) = damage::describe(text) {
+        return Some(problem.to_owned());
+    }
+    if NO_VALUE.iter().any(|word| text.eq_ignore_ascii_case(word)) {
+        return Some("looks like a value that was not set".to_owned());
+    }
+    if text.split(['/', ':']).any(is_shell_variable) {
+        return Some("contains a variable that was not expanded".to_owned());
+    }
+    if setting == "directory" && text.starts_with('~') {
+        return Some("begins with `~`, which only a shell would expand".to_owned());
+    }
+
+    None
+}
+
+fn is_shell_variable(segment: &str) -> bool {
+    segment.strip_prefix('$').is_some_and(damage::is_variable_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe_damage;
+
+    #[test]
+    fn variables_and_unset_values_are_damage() {
+        for text in ["$APP", "$APP:lock", "shop:$ENV", "/home/$USER/locks", "None", "undefined", "a\u{200b}"]
+        {
+            for setting in ["prefix", "directory"] {
+                assert!(describe_damage(setting, text).is_some(), "{setting} {text}");
+            }
+        }
+        assert!(describe_damage("directory", "~ann/locks").is_some());
+    }
+
+    #[test]
+    fn unusual_values_are_not_damaged() {
+        for prefix in ["", "shop:", "V$SESSION", "{orders}", "~shop", "nullable", "caf\u{e9}"] {
+            assert_eq!(describe_damage("prefix", prefix), None, "{prefix}");
+        }
+        for path in ["/run/lock/a~b", "/srv/MSSQL$EXPRESS/locks", "/srv/$5", "/run/my app"] {
+            assert_eq!(describe_damage("directory", path), None, "{path}");
+        }
+    }
+}
