@@ -1,4 +1,4 @@
-//! Recognises lock names that were probably damaged by a template or an environment file.
+//! Recognises lock names that probably differ from the intended one.
 //!
 //! They are never corrected, because running clients may hold locks with them.
 
@@ -14,6 +14,15 @@ pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
         return Err(CliError::Usage(format!(
             "the name {text:?} {damage}, so this job would not exclude those with the intended name. Correcting \
              it moves the lock, so stop every client that has this setting first"
+        )));
+    }
+
+    // Never resolve the name as a path. That would move the lock, and differ between machines.
+    if text.starts_with("./") || text.starts_with("../") {
+        return Err(CliError::Usage(format!(
+            "the name {text:?} is a relative path, but names are compared as text, so this job would not exclude \
+             one that spells the path differently. Use a fixed name or an absolute path. That moves the lock, so \
+             stop every client that has this setting first"
         )));
     }
 

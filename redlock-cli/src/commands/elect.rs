@@ -115,6 +115,9 @@ pub(crate) struct Args {
     #[arg(short, long)]
     verbose: bool,
     /// The name of the election
+    ///
+    /// Names are compared as text. A name is refused if it begins with ./ or ../, or has a line
+    /// break, surrounding white space or quotes, or a variable that was not expanded.
     #[arg(value_name = "NAME", required_unless_present = "probe")]
     name: Option<OsString>,
     /// The command and its arguments

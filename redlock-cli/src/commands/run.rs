@@ -169,6 +169,9 @@ pub(crate) struct Args {
     #[arg(short = 'c', long = "command", value_name = "SHELL COMMAND", conflicts_with = "words")]
     shell: Option<OsString>,
     /// The name of the lock
+    ///
+    /// Names are compared as text. A name is refused if it begins with ./ or ../, or has a line
+    /// break, surrounding white space or quotes, or a variable that was not expanded.
     #[arg(value_name = "NAME")]
     name: OsString,
     /// The command and its arguments

@@ -150,8 +150,8 @@ fn private_var_tmp_gets_a_warning_in_pid_namespace() {
     assert_eq!(ran.reports("has a private /var/tmp").reports("--nodes file:///").stdout, "");
 }
 
-/// Runs a script with an empty `/run/lock` of this mode, and an empty `/var/tmp`. `job` runs a daily
-/// job as an ordinary user, and `reboot` empties `/run/lock`.
+/// Runs a script with an empty `/run/lock` of this mode, and an empty `/var/tmp`. `job` runs a
+/// daily job as an ordinary user, and `reboot` empties `/run/lock`.
 fn with_run_lock(mode: &str, script: &str) -> Finished {
     // The program stays open, because it may lie below /var/tmp.
     let script = format!(

@@ -353,3 +353,27 @@ fn script_may_have_its_own_ttl_variable() {
 
     finish(sandbox.run(&["a", "true"]).env("REDLOCK_TTL", "5")).exits(0).reports("has no effect");
 }
+
+#[test]
+fn relative_path_as_a_name_is_refused() {
+    let sandbox = Sandbox::new();
+    finish(sandbox.run(&["backup", "true"])).exits(0);
+
+    for name in ["./backup", "../bin/backup"] {
+        for subcommand in ["run", "elect"] {
+            let ran = finish(sandbox.redlock(subcommand, &[name, "true"])).exits(64);
+            assert_says(&ran, &[name, "absolute path", STOP_FIRST]);
+        }
+        finish(sandbox.redlock("status", &[name])).exits(0);
+    }
+}
+
+#[test]
+fn other_paths_are_names_as_they_are_written() {
+    let sandbox = Sandbox::new();
+
+    for name in ["/usr/bin/../bin/backup", "jobs/backup", ".backup"] {
+        let ran = finish(sandbox.run(&[name, "-c", "echo $REDLOCK_NAME"])).exits(0);
+        assert_eq!(ran.stdout, format!("{name}\n"));
+    }
+}
