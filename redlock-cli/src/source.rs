@@ -18,7 +18,6 @@ use crate::hints;
 use crate::log;
 use crate::parse::{self, Lenient};
 use crate::supervise::Margins;
-pub(crate) use access::refuse_password;
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -64,7 +63,7 @@ pub(crate) struct Source {
     ///
     /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE
     /// names such a file too. The password can also be in REDLOCK_PASSWORD, which the command that
-    /// runs under a lock does not inherit. A password in a URL on the command line is refused,
+    /// runs under a lock does not inherit. A password in a URL of --nodes is refused,
     /// because other users can read it there.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -148,8 +147,7 @@ impl Source {
         let Some(mut config) = config.map_err(BuildError::from)? else { return Ok(None) };
 
         if let Some(list) = &self.nodes {
-            let remedy = "give it with --password-file or REDLOCK_PASSWORD instead, or put the list into REDLOCK_NODES";
-            refuse_password("--nodes", list, remedy)?;
+            access::refuse_password(list)?;
         }
 
         if let Some((trust_aof, origin)) = self.stated_trust_aof()? {

@@ -78,15 +78,6 @@ impl Source {
         self.with_password(builder.username(username))
     }
 
-    /// Prepares a builder to add the server with this URL. If the URL names a user, that user gets
-    /// the password of the option or the variables.
-    pub(crate) fn with_password_for(&self, builder: LocksBuilder, url: &str) -> LocksBuilder {
-        if has_no_login(url) {
-            return builder;
-        }
-        self.with_password(builder)
-    }
-
     fn with_password(&self, builder: LocksBuilder) -> LocksBuilder {
         if let Some(path) = &self.password_file {
             return builder.password_file(path);
@@ -152,15 +143,17 @@ impl Source {
     }
 }
 
-/// Fails if one of the URLs in a command line argument has a password.
-pub(crate) fn refuse_password(argument: &str, urls: &str, remedy: &str) -> Result<(), CliError> {
+/// Fails if one of the URLs of `--nodes` has a password.
+pub(super) fn refuse_password(urls: &str) -> Result<(), CliError> {
     if !urls.split("://").skip(1).any(begins_with_password) {
         return Ok(());
     }
 
-    Err(CliError::Misconfigured(format!(
-        "{argument}: a URL has a password, which other users can read in the process list; {remedy}"
-    )))
+    Err(CliError::Misconfigured(
+        "--nodes: a URL has a password, which other users can read in the process list; give it with \
+         --password-file or REDLOCK_PASSWORD instead, or put the list into REDLOCK_NODES"
+            .to_owned(),
+    ))
 }
 
 /// Whether the text after a scheme begins with `[user]:password@`.

@@ -12,7 +12,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, BuildError, LocksBuilder};
 use redlock_testkit::support::LIMIT;
 
-use crate::support::{Finished, Process, SHORT_TTL, eventually, finish, quick, with_password_apart};
+use crate::support::{Finished, Process, SHORT_TTL, eventually, finish, quick};
 
 /// Servers of which the first `nodes` are a fleet, and the others are spare.
 fn start(nodes: usize, spare: usize) -> RedisFleet {
@@ -30,7 +30,7 @@ fn client(fleet: &RedisFleet, nodes: impl IntoIterator<Item = usize>, number: u6
 /// `redlock nodes` with the same configuration as such a client.
 fn command(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Command {
     let urls: Vec<String> = nodes.iter().map(|&node| fleet.server(node).url()).collect();
-    with_password_apart(quick(&urls, &["nodes"]), &[words, &["--node-set", &number.to_string()]].concat())
+    quick(&urls, &[&["nodes"], words, &["--node-set", &number.to_string()]].concat())
 }
 
 fn run(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Finished {

@@ -119,30 +119,6 @@ fn user_in_the_nodes_option_gets_its_password_from_a_file() {
     finish(redlock(["run", "--nodes", &directory]).args(&JOB[1..])).exits(0);
 }
 
-#[test]
-fn password_in_a_change_of_nodes_is_refused() {
-    let url = format!("redis://app:{SECRET}@127.0.0.1:1");
-    for (arguments, remedy) in [
-        (&["add", &url][..], "--password-file"),
-        (&["replace", "127.0.0.1:2", &url], "--password-file"),
-        (&["remove", &url], "HOST:PORT"),
-        (&["replace", &url, "127.0.0.1:2"], "HOST:PORT"),
-        (&["remove", "127.0.0.1:2", "--gone", &url], "HOST:PORT"),
-    ] {
-        let ran = finish(with_variable(&["nodes"], "127.0.0.1:2").args(arguments)).exits(78);
-        assert_says(&ran, &["a URL has a password", remedy]);
-    }
-}
-
-#[test]
-fn added_node_gets_its_own_password_from_a_file() {
-    let (fleet, new, sandbox) = (fleet(1), RedisServer::start().unwrap(), Sandbox::new());
-    new.command(&["ACL", "SETUSER", "app", "on", &format!(">{SECRET}"), "~*", "+@all"]).unwrap();
-    let mut add = at(&fleet.urls(), &["nodes", "add", &format!("redis://app@{}", new.address()), "--yes"]);
-
-    finish(add.arg("--password-file").arg(sandbox.write("password", SECRET))).exits(75).prints("nodeSet = 1");
-}
-
 /// Checks that the library and the command refuse this file with the same message.
 #[track_caller]
 fn assert_file_refused(sandbox: &Sandbox, text: &str, words: &[&str]) {

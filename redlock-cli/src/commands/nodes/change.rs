@@ -9,15 +9,12 @@ use super::replacement::Replacement;
 use super::steps::Position;
 use crate::exit::CliError;
 use crate::parse::Lenient;
-use crate::source::{Source, refuse_password};
+use crate::source::Source;
 
 /// Add a server
 #[derive(Debug, clap::Args)]
 pub(super) struct Add {
-    /// The server, without a password
-    ///
-    /// A Redis gets the user and password of the first node. For another login, write
-    /// SCHEME://USER@HOST, and give the password with --password-file or REDLOCK_PASSWORD.
+    /// The server; its user and password default to those of the first node
     #[arg(value_name = "URL")]
     new: String,
     #[command(flatten)]
@@ -40,7 +37,7 @@ pub(super) struct Replace {
     /// The server to remove, as a URL or host:port
     #[arg(value_name = "OLD")]
     old: String,
-    /// The server to add, as for `redlock nodes add`
+    /// The server to add
     #[arg(value_name = "NEW")]
     new: String,
     #[command(flatten)]
@@ -73,26 +70,20 @@ struct Options {
 
 impl Add {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        refuse_new_password("URL", &self.new)?;
         self.options.run(NodeChange::Add(self.new.clone())).await
     }
 }
 
 impl Remove {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        refuse_old_password("URL", &self.old)?;
         self.options.run(NodeChange::Remove(self.old.clone())).await
     }
 }
 
 impl Replace {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        refuse_old_password("OLD", &self.old)?;
-        refuse_new_password("NEW", &self.new)?;
-        self.options.refuse_passwords()?;
-
         let Options { source, yes, gone, step, abandon } = &self.options;
-        let replacement = Replacement::new(source, &self.old, &self.new, gone).await?;
+        let replacement = Replacement::new(source.builder()?, &self.old, &self.new, gone).await?;
         if *abandon {
             return abandon::run(&replacement.unfinished_half().await, *yes).await;
         }
@@ -101,22 +92,12 @@ impl Replace {
 }
 
 impl Options {
-    fn refuse_passwords(&self) -> Result<(), CliError> {
-        self.gone.iter().try_for_each(|address| refuse_old_password("--gone", address))
-    }
-
     async fn run(&self, change: NodeChange) -> Result<ExitCode, CliError> {
         if self.step.is_some_and(|step| step > 2) {
             return Err(CliError::Usage("add and remove have only --step 1 and --step 2".to_owned()));
         }
-        self.refuse_passwords()?;
 
-        let mut builder = self.source.builder()?;
-        if let NodeChange::Add(url) = &change {
-            builder = self.source.with_password_for(builder, url);
-        }
-
-        let mut change = builder.change_nodes(change).await?;
+        let mut change = self.source.builder()?.change_nodes(change).await?;
         for address in &self.gone {
             change = change.without(address)?;
         }
@@ -127,14 +108,4 @@ impl Options {
         let progress = change.progress().await?;
         Position { change, progress, opening_step: 1, following: None }.run(self.step, self.yes).await
     }
-}
-
-fn refuse_new_password(argument: &str, url: &str) -> Result<(), CliError> {
-    let remedy = "keep only the user in the URL, and give the password with --password-file or \
-                  REDLOCK_PASSWORD. A Redis without a user gets the login of the first node";
-    refuse_password(argument, url, remedy)
-}
-
-fn refuse_old_password(argument: &str, url: &str) -> Result<(), CliError> {
-    refuse_password(argument, url, "name the server without its login, such as HOST:PORT")
 }

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use redlock::node::{Marker, MemoryStatus, Node};
-use redlock::{NodeChange, NodeSetChange, NodeSetError, Progress};
+use redlock::{LocksBuilder, NodeChange, NodeSetChange, NodeSetError, Progress};
 
 use super::steps::Position;
 use crate::exit::CliError;
-use crate::source::Source;
 
 /// The step that finishes the removal and opens the addition.
 const MIDDLE_STEP: u8 = 2;
@@ -20,16 +19,15 @@ pub(super) struct Replacement {
 }
 
 impl Replacement {
-    /// `source` may have the list from before, between or after the two halves.
+    /// `builder` may have the list from before, between or after the two halves.
     pub(super) async fn new(
-        source: &Source,
+        builder: LocksBuilder,
         old: &str,
         new: &str,
         gone: &[String],
     ) -> Result<Self, CliError> {
-        let mut removal = source.builder()?.change_nodes(NodeChange::Remove(old.to_owned())).await?;
-        let remaining = source.with_password_for(removal.after(), new);
-        let mut addition = remaining.change_nodes(NodeChange::Add(new.to_owned())).await?;
+        let mut removal = builder.change_nodes(NodeChange::Remove(old.to_owned())).await?;
+        let mut addition = removal.after().change_nodes(NodeChange::Add(new.to_owned())).await?;
         if removal.was_given_the_old_list() && !addition.was_given_the_old_list() {
             return Err(CliError::Usage("OLD and NEW are both in the node list already".to_owned()));
         }

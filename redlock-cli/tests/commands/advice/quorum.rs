@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::RedisFleet;
 
-use crate::support::{at, client, configured, finish, fleet, listed, on, with_password_apart};
+use crate::support::{at, client, configured, finish, fleet, listed, on};
 
 #[test]
 fn larger_quorum_is_named_and_the_advice_works() {
@@ -31,8 +31,7 @@ fn change_of_nodes_does_not_lock_the_service_out() {
     drop(service.clone().init_blocking().unwrap());
 
     for change in [&["add", spare][..], &["remove", &urls[0]], &["replace", &urls[0], spare]] {
-        finish(with_password_apart(at(members, &["nodes"]), change).arg("--yes"))
-            .reports("more than a majority");
+        finish(at(members, &[&["nodes"], change, &["--yes"]].concat())).reports("more than a majority");
     }
 
     service.build_blocking().unwrap().lock("payout").acquire().unwrap().release().unwrap();
@@ -60,7 +59,7 @@ fn added_node_needs_the_stated_quorum_removed() {
     drop(client(members).init_blocking().unwrap());
     let job = ["run", "-w", "20", "job", "true"];
 
-    finish(with_password_apart(configured(members, "quorum = 2", &["nodes", "add"]), &[&urls[3], "--yes"]))
+    finish(configured(members, "quorum = 2", &["nodes", "add", &urls[3], "--yes"]))
         .exits(75)
         .prints("If a configuration sets `quorum`, remove that key");
 

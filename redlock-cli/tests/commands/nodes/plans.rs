@@ -2,9 +2,9 @@
 
 use super::*;
 
-/// The address of a server under another host name.
+/// The URL of a server under another host name.
 fn second_name(server: &RedisServer) -> String {
-    server.address().replace("127.0.0.1", "localhost")
+    server.url().replace("127.0.0.1", "localhost")
 }
 
 /// Kills a run while it waits for the quarantine of an added node. Its plan is stored, and no old
