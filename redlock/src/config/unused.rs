@@ -38,7 +38,7 @@ fn refuse_plain_password(table: &Table<'_>, nodes: &[NodeConfig]) -> Result<(), 
 
     let problem = format!(
         "it applies only to Redis, so node {} would get its password in plain text; ask for TLS with the scheme of \
-         that URL, as in memcacheds://, or delete the keys for TLS",
+         that URL, as in memcacheds://",
         index + 1
     );
     fail_at_first(table, &set_keys(table, &TLS_KEYS), problem)
