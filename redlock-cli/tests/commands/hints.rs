@@ -55,7 +55,7 @@ fn advice_on_a_client_certificate_works_with_a_list() {
 
     run_until(with_option("doctor", &url).env("REDLOCK_CA_FILE", &ca), HINT);
     let spare = RedisServer::options().tls(certificates.server(true)).start().unwrap();
-    let spare = format!("rediss://127.0.0.1:{}", spare.tls_port().unwrap());
+    let spare = format!("rediss://{}", spare.tls_url().unwrap().rsplit_once('@').unwrap().1);
     let add = ["nodes", "add", &spare, "--step", "1", "--yes"];
     for command in [&["wait"][..], &["init", "--yes"], &["list"], &["elect", "job", "true"], &add] {
         run_until(redlock(command).env("REDLOCK_NODES", &url).env("REDLOCK_CA_FILE", &ca), HINT);
