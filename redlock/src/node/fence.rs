@@ -34,6 +34,8 @@ pub(crate) use counting::{keep_for, next_counter};
 ///
 /// * The counter never decreases. It outlives the release and the expiry of its lock: see
 ///   [`retention`](Fence::retention).
+/// * A store that depends on its clients' clocks may start a missing counter above its
+///   [ceiling](super::Identity::ceiling), if that is far ahead of `now`.
 /// * A repeated acquire of the current owner returns the counter unchanged.
 /// * A request without a fence neither changes nor returns the counter.
 /// * A counter never exceeds [`FencingToken::MAX`](crate::FencingToken::MAX). An acquire that would

@@ -14,9 +14,15 @@ use super::keys::{Keys, TOP};
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::{Description, NodeErrorKind};
 
-/// How far above a counter the counter bound is set, in microseconds. The margin saves most locks
-/// from having to write the bound.
+/// How far the counter bound can be ahead of a right clock, in microseconds. The margin saves most
+/// locks from having to write the bound.
 const BOUND_LEAD_MICROS: u64 = 10_000_000;
+/// The part of that lead which a new bound leaves unused. It allows for clients whose clocks differ
+/// a little, and for requests that overtake each other.
+const BOUND_SLACK_MICROS: u64 = 1_000_000;
+/// A bound from this value on (the year 2226) is not a time, but shows that one counter is nearly
+/// exhausted. New counters ignore it, or all other names would be exhausted too.
+const MAX_FOLLOWED_BOUND: u64 = FencingToken::MAX / 10 * 9;
 /// The lease id of a key that never expires.
 pub(super) const NO_LEASE: i64 = 0;
 
@@ -60,6 +66,10 @@ pub(super) struct CounterUpdate {
     pub(super) max_stored: u64,
     /// The lease to attach the counter to.
     pub(super) lease: i64,
+    /// The client's wall clock, in microseconds.
+    pub(super) now: u64,
+    /// Whether `next` comes from the clock alone, and not from a stored counter or bound.
+    pub(super) is_from_clock: bool,
 }
 
 /// The value to raise a counter to, and the lease to attach it to.
@@ -67,6 +77,8 @@ pub(super) struct CounterUpdate {
 pub(super) struct CounterMinimum {
     pub(super) to: u64,
     pub(super) lease: i64,
+    /// The client's wall clock, in microseconds.
+    pub(super) now: u64,
 }
 
 /// A change to the key of an owner's lock.
@@ -85,7 +97,7 @@ pub(super) enum Change {
 pub(super) enum Created {
     /// The lock was created.
     Done,
-    /// The lock is free, but its counter is higher than expected. Nothing was done.
+    /// The lock is free, but its counter must exceed this value. Nothing was done.
     TooHigh(u64),
     /// The lock is held, possibly by this owner through an earlier copy of the request.
     Taken(NameState),
@@ -132,8 +144,11 @@ fn is_on_lease(key: &[u8], lease: i64) -> Compare {
 }
 
 /// Raises the counter bound if it is below `counter`.
-fn raise_top(counter: u64) -> TxnOp {
-    let counter_bound = digits(counter.saturating_add(BOUND_LEAD_MICROS).min(FencingToken::MAX));
+fn raise_top(counter: u64, now: u64) -> TxnOp {
+    // Add the lead to the clock, not to the counter. New counters can start from the bound, so each
+    // of them would otherwise push it further ahead.
+    let ahead_of_clock = now.saturating_add(BOUND_LEAD_MICROS - BOUND_SLACK_MICROS);
+    let counter_bound = digits(counter.max(ahead_of_clock).min(FencingToken::MAX));
     let is_enough = is_above(TOP, counter.saturating_sub(1));
     TxnOp::txn(Txn::new().when([is_enough]).or_else([TxnOp::put(TOP, counter_bound, None)]))
 }
@@ -169,7 +184,12 @@ pub(super) fn create(
         Some(count) => {
             let counter = put(&keys.counter, &digits(count.next), count.lease);
             let writes: Vec<_> =
-                [lock, counter, raise_top(count.next)].into_iter().chain(description).collect();
+                [lock, counter, raise_top(count.next, count.now)].into_iter().chain(description).collect();
+            let writes = if count.is_from_clock {
+                vec![unless_clock_is_behind(keys, count.now, writes)]
+            } else {
+                writes
+            };
 
             // If the counter is too high, write nothing and return it, so that the next attempt can
             // exceed it.
@@ -182,6 +202,17 @@ pub(super) fn create(
     };
 
     Txn::new().when([is_free(keys)]).and_then(grant).or_else(get_all(keys))
+}
+
+/// Runs `writes`, unless the name has no counter and the counter bound is too far ahead of `now`.
+/// An expired counter may then have been above this clock, so the bound is returned instead.
+fn unless_clock_is_behind(keys: &Keys, now: u64, writes: Vec<TxnOp>) -> TxnOp {
+    let is_behind = [
+        Compare::create_revision(&keys.counter[..], CompareOp::Equal, 0),
+        is_above(TOP, now.saturating_add(BOUND_LEAD_MICROS).min(FencingToken::MAX)),
+        Compare::value(TOP, CompareOp::Less, digits(MAX_FOLLOWED_BOUND)),
+    ];
+    TxnOp::txn(Txn::new().when(is_behind).and_then([TxnOp::get(TOP, None)]).or_else(writes))
 }
 
 /// Changes an owner's lock. Without `check_owner`, an extension does not verify who holds it.
@@ -224,7 +255,7 @@ fn raise(keys: &Keys, minimum: CounterMinimum) -> TxnOp {
     let key = &keys.counter[..];
     let target = digits(minimum.to);
 
-    let if_lower = [put(key, &target, minimum.lease), raise_top(minimum.to)];
+    let if_lower = [put(key, &target, minimum.lease), raise_top(minimum.to, minimum.now)];
     let if_different =
         Txn::new().when([is_above(key, minimum.to)]).and_then([TxnOp::get(key, None)]).or_else(if_lower);
     let if_equal =
@@ -325,21 +356,20 @@ pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
         return name_state(reply).map(Created::Taken);
     }
 
-    let results = reply.op_responses();
-    let is_too_high = match &results[..] {
-        // Without fencing, there is no nested transaction for the counter.
-        [TxnOpResponse::Put(_), ..] => return Ok(Created::Done),
-        [TxnOpResponse::Txn(inner)] => inner,
-        _ => return Err(Failure::unexpected("an acquire returned an unexpected result")),
-    };
-    if !is_too_high.succeeded() {
-        return Ok(Created::Done);
-    }
+    grant_of(reply)
+}
 
-    let [TxnOpResponse::Get(counter)] = &is_too_high.op_responses()[..] else {
-        return Err(Failure::unexpected("an acquire returned an unexpected result"));
-    };
-    Ok(Created::TooHigh(counter_of(counter)?.map_or(0, |counter| counter.value)))
+/// Follows the nested transactions of a free lock to the branch that ran. It has either written the
+/// lock, or read the value that the counter must exceed.
+fn grant_of(reply: &TxnResponse) -> Result<Created> {
+    match &reply.op_responses()[..] {
+        [TxnOpResponse::Put(_), ..] => Ok(Created::Done),
+        [TxnOpResponse::Txn(inner)] => grant_of(inner),
+        [TxnOpResponse::Get(stored)] => {
+            Ok(Created::TooHigh(counter_of(stored)?.map_or(0, |counter| counter.value)))
+        }
+        _ => Err(Failure::unexpected("an acquire returned an unexpected result")),
+    }
 }
 
 /// Parses the reply to [`change`].

@@ -13,16 +13,68 @@ fn kept(ensemble: &EtcdEnsemble, lock: &str) -> u64 {
     ensemble.lease_lasts(lease_of(ensemble, &format!("#redlock:aux:redlock:{lock}"))).unwrap().unwrap()
 }
 
+fn with_clock_off_by(ensemble: &EtcdEnsemble, seconds: i64) -> Arc<EtcdNode> {
+    let env = MovedEnv::new();
+    env.set_wall(seconds * 1_000_000);
+    EtcdNode::start(config(ensemble), env, Protections::default()).unwrap()
+}
+
+/// Acquires and releases a lock, and returns its token.
+fn token(node: &Arc<EtcdNode>, lock: &str, owner: u8) -> u64 {
+    let token = counter(fenced(node, lock, owner, 0, 1));
+    release(node, lock, owner).unwrap();
+    token
+}
+
+fn bound(node: &Arc<EtcdNode>) -> u64 {
+    block_on(Arc::clone(node).probe()).unwrap().ceiling.unwrap()
+}
+
+#[test]
+fn token_rises_after_its_counter_expired_despite_a_slow_clock() {
+    let ensemble = start_unsynced(1);
+    token(&with_clock_off_by(&ensemble, 0), "a", 1);
+
+    // This token does not move the bound, so it exceeds the bound minus its lead.
+    let before = token(&with_clock_off_by(&ensemble, 5), "a", 2);
+    ensemble.revoke(lease_of(&ensemble, "#redlock:aux:redlock:a")).unwrap();
+
+    let after = token(&with_clock_off_by(&ensemble, -3_600), "a", 3);
+    assert!(after > before, "{after} after {before}");
+}
+
+#[test]
+fn slow_clock_does_not_push_the_bound_ahead() {
+    let ensemble = start_unsynced(1);
+    let slow = with_clock_off_by(&ensemble, -3_600);
+    token(&with_clock_off_by(&ensemble, 0), "a", 1);
+    let start = bound(&slow);
+
+    for number in 0..5 {
+        let lock = format!("new-{number}");
+        assert_eq!(token(&slow, &lock, 1), start + 2 * number + 1);
+        assert_eq!(token(&slow, &lock, 2), start + 2 * number + 2);
+    }
+    assert_eq!(bound(&slow), start + 10);
+}
+
+#[test]
+fn right_clock_ignores_the_bound() {
+    let ensemble = start_unsynced(1);
+    let node = with_clock_off_by(&ensemble, 0);
+    let follows_clock = |lock| token(&node, lock, 1) < real_env().unwrap().wall_micros();
+    assert!(follows_clock("a") && follows_clock("b"));
+
+    ensemble.put("#redlock:top", &format!("{:016}", FencingToken::MAX)).unwrap();
+    assert!(follows_clock("c"), "an exhausted name exhausts no other");
+}
+
 #[test]
 fn counters_rise_despite_clocks_and_restarts() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
-    let off_by = |seconds: i64| {
-        let env = MovedEnv::new();
-        env.set_wall(seconds * 1_000_000);
-        EtcdNode::start(config(&ensemble), env, Protections::default()).unwrap()
-    };
+    let off_by = |seconds| with_clock_off_by(&ensemble, seconds);
     let node = off_by(0);
-    let counter_bound = || block_on(Arc::clone(&node).probe()).unwrap().ceiling.unwrap();
+    let counter_bound = || bound(&node);
     assert_eq!(counter_bound(), 0, "there is no counter yet");
     let turn = |node: &Arc<EtcdNode>, number| {
         let token = counter(fenced(node, "a", number, 0, 5));
@@ -30,6 +82,7 @@ fn counters_rise_despite_clocks_and_restarts() {
         token
     };
     let now = real_env().unwrap().wall_micros();
+    token(&node, "b", 1);
     let first = turn(&node, 1);
     assert!(first.abs_diff(now) < 60_000_000, "{first} at {now}");
     assert!(kept(&ensemble, "a") >= 660, "TTL and retention");
@@ -46,7 +99,7 @@ fn counters_rise_despite_clocks_and_restarts() {
     assert_eq!(counter(raise(&node, "a", 4, first)), fourth);
     assert!(kept(&ensemble, "a") >= 3_600 + 660 - 60, "{}", kept(&ensemble, "a"));
     release(&node, "a", 4).unwrap();
-    assert!(counter(fenced(&node, "b", 1, 0, 1)) < third, "each name has a counter of its own");
+    assert!(token(&node, "b", 2) < third, "each name has a counter of its own");
 
     // An exhausted or damaged counter prevents any grant.
     let odd = "#redlock:aux:redlock:odd";
