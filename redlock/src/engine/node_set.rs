@@ -25,6 +25,7 @@ use crate::protocol::Progress;
 use crate::protocol::safety::membership::RosterCopy;
 use crate::protocol::safety::membership::change::{Plan, Quarantines, Refusal, Role, SeenNode, View};
 use crate::protocol::safety::membership::plan::Proposal;
+use crate::protocol::safety::restart::RestartGuard;
 use crate::telemetry::events;
 
 /// The pause before nodes are probed again.
@@ -227,7 +228,11 @@ impl<'a> Call<'a> {
                     let is_confirmed = identity.ceiling.is_some() || status.marker().is_none();
                     if status == before[index] && is_confirmed {
                         node.status = status;
-                        node.counter_bound = identity.ceiling;
+                        node.counter_bound = if self.is_far_ahead(index, status) {
+                            identity.ceiling.and(Some(0))
+                        } else {
+                            identity.ceiling
+                        };
                     } else {
                         is_stable = false;
                     }
@@ -242,6 +247,17 @@ impl<'a> Call<'a> {
 
         nodes.sort_by_key(|node| node.index);
         (nodes, is_stable)
+    }
+
+    /// Whether this node's time must stay out of floors, by the latest clock readings.
+    fn is_far_ahead(&self, node: usize, status: MemoryStatus) -> bool {
+        let Change { driver, plan, .. } = self.change;
+        let Some(clock) = driver.nodes()[node].clock() else { return false };
+
+        // The clock must be ahead of a majority of both sets together.
+        let rules = RestartGuard { quorum: driver.quorum, ..plan.new };
+        let settable = driver.nodes().iter().filter(|other| other.abilities().settable_clock);
+        rules.is_far_ahead(status, clock.least, settable.filter_map(|other| Some(other.clock()?.most)))
     }
 
     /// Writes the new list of nodes and `stage` to every reachable node. The nodes are updated one

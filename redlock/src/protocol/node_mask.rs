@@ -7,6 +7,9 @@ use crate::protocol::Quorum;
 pub(crate) struct NodeMask(u64);
 
 impl NodeMask {
+    #[cfg(test)]
+    pub(crate) const EMPTY: Self = Self(0);
+
     /// Adds a node. `false` if it is in the set already, or if its index is too large.
     pub(crate) fn insert(&mut self, node: usize) -> bool {
         if node >= Quorum::MAX_NODES || self.contains(node) {

@@ -77,6 +77,7 @@
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
 //! | A node whose clock is far from the others cannot issue fencing tokens | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
+//! | A node whose clock is far ahead stays in quarantine, and its time raises no floor | `RestartGuard::is_far_ahead`, `floors::without_times` | | `clock_that_is_far_ahead_raises_no_floor_and_ends_no_quarantine` |
 //! | **coarse_clock** | | | |
 //! | On memcached without the restart guard, a lost counter starts ahead of the client's wall clock | `coarse_clock::token_time`, `coarse_clock::lead` | `fence_coarse_clock` | `scenarios::memcached_tokens` |
 //! | **membership** | | | |

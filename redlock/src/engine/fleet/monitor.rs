@@ -24,9 +24,9 @@ use crate::engine::fleet::voting::restart_guard::{RestartGuardState, known_state
 use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Identity, NodeError};
-use crate::protocol::LostReason;
 use crate::protocol::safety::membership::roster_to_spread;
 use crate::protocol::safety::restart::{Action, ObservedNode, Risk};
+use crate::protocol::{LostReason, NodeMask};
 use crate::telemetry::events;
 
 /// Every node is probed this often, because votes do not show every problem.
@@ -269,6 +269,12 @@ impl<'a> NodeMonitor<'a> {
             Risk::None | Risk::Pending => {}
         }
         risk != Risk::None
+    }
+
+    /// The nodes whose time must stay out of floors, by their latest replies.
+    fn far_ahead(&self) -> NodeMask {
+        self.restart_guard.observe_clocks(self.driver.nodes());
+        self.restart_guard.far_ahead(self.driver.statuses().into_iter(), self.driver.env.now())
     }
 
     /// The time of a node's clock in microseconds.

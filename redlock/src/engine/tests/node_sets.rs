@@ -34,6 +34,18 @@ fn new_set_settles_after_the_old_locks_and_above_their_tokens() {
 }
 
 #[test]
+fn added_node_with_a_clock_far_ahead_raises_no_floor() {
+    let fleet = Fleet::new(3);
+    let floor = fleet.marker(0).floor.unwrap();
+    fleet.stores[3].step_clock(3_600_000_000);
+
+    let change = addition(&fleet);
+    fleet.run(change.open()).unwrap();
+    fleet.run(change.finish()).unwrap();
+    assert!(fleet.marker(0).floor < Some(floor + 600_000_000), "{:?}", fleet.marker(0));
+}
+
+#[test]
 fn plan_on_a_minority_opens_nothing() {
     let fleet = Fleet::new(3);
     fleet.fail(0..2, Call::SwapRoster);

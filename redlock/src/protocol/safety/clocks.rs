@@ -257,6 +257,27 @@ impl Clocks {
         Some(distance)
     }
 
+    /// The least offset of a node's clock, or `None` if the clock is unknown or has just moved.
+    pub(crate) fn steady_offset(&self, node: usize) -> Option<i64> {
+        let watch = self.watches.get(node)?;
+        if watch.moved.is_some() {
+            return None;
+        }
+
+        Some(watch.latest?.min_offset)
+    }
+
+    /// The greatest offset of each clock that was read within the window.
+    pub(crate) fn recent_offsets(&self, now: Instant) -> impl Iterator<Item = i64> {
+        self.recent_readings(now).map(|reading| reading.max_offset)
+    }
+
+    /// The latest reading of each clock that was read within the window.
+    fn recent_readings(&self, now: Instant) -> impl Iterator<Item = Slot> + Clone {
+        let latest = self.watches.iter().filter_map(|watch| watch.latest);
+        latest.filter(move |reading| now.saturating_since(reading.to) <= self.window)
+    }
+
     /// The minimum distance of a node's clock from the median of the known clocks, negative if it
     /// is behind. Returns `None` if this clock is unknown, or fewer than a quorum are known.
     ///
@@ -289,8 +310,7 @@ impl Clocks {
     /// without a quorum of them.
     #[cold]
     fn compute_median(&self, now: Instant) -> Option<Median> {
-        let latest = self.watches.iter().filter_map(|watch| watch.latest);
-        let recent = latest.filter(|reading| now.saturating_since(reading.to) <= self.window);
+        let recent = self.recent_readings(now);
 
         let mut offsets = Vec::with_capacity(self.watches.len());
         offsets.extend(recent.clone().map(|reading| reading.middle()));

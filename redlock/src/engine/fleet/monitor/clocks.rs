@@ -125,11 +125,18 @@ impl NodeMonitor<'_> {
         let mut requests = Vec::new();
 
         for (node, moved) in moved {
+            // No token has come from a clock that was far ahead, so its correction needs no floor.
+            let status = seen[node].status;
+            let others = state.clocks.recent_offsets(now);
+            if self.restart_guard.rules.is_far_ahead(status, moved.before, others) && moved.by < 0 {
+                continue;
+            }
+
             let min_floor = &mut state.nodes[node].min_floor;
-            let request =
-                self.restart_guard.rules.after_clock_move(seen[node].status, moved, now, min_floor, || {
-                    new_incarnation(self.driver)
-                });
+            let request = self
+                .restart_guard
+                .rules
+                .after_clock_move(status, moved, now, min_floor, || new_incarnation(self.driver));
             if let Some(request) = request {
                 requests.push((node, request));
             }

@@ -11,6 +11,7 @@ use super::{NodeMonitor, new_incarnation};
 use crate::engine::fleet::Driver;
 use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
+use crate::protocol::NodeMask;
 use crate::protocol::safety::restart::most_frequent;
 
 /// The maximum number of passes of `init`. It normally takes three: create the fleet on one node,
@@ -50,8 +51,9 @@ impl NodeMonitor<'_> {
             // The errors to return if we run out of passes.
             let mut unfinished = Vec::new();
 
+            let mut far_ahead = None;
             for pass in 1..=MAX_PASSES {
-                match self.init_pass().await {
+                match self.init_pass(&mut far_ahead).await {
                     // A pass without a write shows that all nodes are admitted.
                     Ok(marked) if marked.is_empty() => {
                         // The operator guarantees that nobody holds a lock, so there is no need to
@@ -112,18 +114,20 @@ impl NodeMonitor<'_> {
     }
 
     /// Reads all markers and takes the next step. Returns the nodes that were written to.
-    async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
+    ///
+    /// The first pass that hears every node sets `far_ahead`. Later passes could not tell these
+    /// nodes from ones that have granted locks, because `init` admits them too.
+    async fn init_pass(&self, far_ahead: &mut Option<NodeMask>) -> Result<Vec<usize>, Vec<NodeError>> {
         let timeout = self.driver.admin_timeout();
         let replies = self.driver.probe_each(0..self.restart_guard.rules.quorum.nodes(), timeout).await;
 
-        // The floor keeps new fencing tokens above the counters of every node.
-        let mut floor = 0;
+        let mut bounds = Vec::new();
         let mut servers = Vec::new();
         let mut errors = Vec::new();
         for (node, reply) in replies {
             match reply {
                 Ok(identity) if self.driver.is_current(node, &identity) => {
-                    floor = floor.max(identity.ceiling.unwrap_or(0));
+                    bounds.push((node, identity.ceiling.unwrap_or(0)));
                     servers.push((identity.instance, self.driver.nodes()[node].address(), node));
                 }
                 Ok(_) => errors.push(conflict(self.driver, node)),
@@ -133,6 +137,11 @@ impl NodeMonitor<'_> {
         if !errors.is_empty() {
             return Err(errors);
         }
+
+        // The floor keeps new fencing tokens above the counters of every node.
+        let far_ahead = *far_ahead.get_or_insert_with(|| self.far_ahead());
+        bounds.retain(|&(node, _)| !far_ahead.contains(node));
+        let floor = bounds.iter().map(|&(_, bound)| bound).max().unwrap_or(0);
 
         // Sort the servers, so that all clients pick the same first one however they list or name
         // them.

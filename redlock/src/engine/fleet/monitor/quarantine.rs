@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::fleet::voting::restart_guard::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
-use crate::protocol::Trust;
 use crate::protocol::safety::membership::{self, Judgement};
 use crate::protocol::safety::restart::{Action, ConfigMismatch, NodeTiming, ObservedNode, RestartGuard};
+use crate::protocol::{NodeMask, Trust};
 use crate::telemetry::events;
 use crate::telemetry::log::Route;
 
@@ -26,7 +26,8 @@ impl NodeMonitor<'_> {
             membership::roster_to_spread(&self.restart_guard.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
 
-        let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
+        let far_ahead = self.restart_guard.far_ahead(seen.iter().map(|node| node.status), now);
+        let mut requests = self.plan_marks(seen, &judgement, quarantine_over, far_ahead, now);
         self.detect_replaced_set(&judgement.actions);
 
         // While this client is waiting for the locks of its previous fleet to expire, write the
@@ -49,8 +50,12 @@ impl NodeMonitor<'_> {
         }
 
         // Do not count `Confirm` as a problem. Such a node already grants locks, and only waits for
-        // its final floor.
-        judgement.actions.iter().any(|action| !matches!(action, Action::Rest | Action::Confirm))
+        // its final floor. A clock that is far ahead waits for an operator, which can take days.
+        judgement.actions.iter().enumerate().any(|(node, action)| match action {
+            Action::Rest | Action::Confirm => false,
+            Action::Wait => !far_ahead.contains(node),
+            Action::Quarantine(_) | Action::Join(_) | Action::Foreign(_) => true,
+        })
     }
 
     /// Logs the state of each node, and returns the changes of markers that are due.
@@ -59,6 +64,7 @@ impl NodeMonitor<'_> {
         seen: &[ObservedNode],
         judgement: &Judgement,
         quarantine_over: &[bool],
+        far_ahead: NodeMask,
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
         // If the nodes are unused, the first new marker gets a special incarnation that tells other
@@ -71,7 +77,7 @@ impl NodeMonitor<'_> {
             let status = seen[node].status;
             self.log_state(node, store.address(), status, judgement.exclusions[node]);
 
-            let timing = self.timing(node, quarantine_over[node], now);
+            let timing = self.timing(node, quarantine_over[node], far_ahead, now);
             let next_mark = self.restart_guard.rules.next_mark(node, status, judgement, timing, || {
                 founding.take().unwrap_or_else(|| new_incarnation(self.driver))
             });
@@ -125,7 +131,7 @@ impl NodeMonitor<'_> {
     /// Collects the facts about a node's clock that decide whether its quarantine may end.
     /// `was_due` means that the quarantine had run out before the probes were sent. In that case
     /// the latest clock reading is first checked for a jump.
-    fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
+    fn timing(&self, node: usize, was_due: bool, far_ahead: NodeMask, now: Instant) -> NodeTiming {
         let reading = self.driver.nodes()[node].clock();
         let is_watched = self.restart_guard.is_watched(node);
 
@@ -144,6 +150,7 @@ impl NodeMonitor<'_> {
             was_due,
             is_trusted: !is_watched || state.clocks.trust(node, now) == Trust::Trusted,
             is_too_far: self.restart_guard.rules.clock_too_far(&state.clocks, node, now).is_some(),
+            far_ahead,
             min_floor: state.nodes[node].min_floor,
         }
     }

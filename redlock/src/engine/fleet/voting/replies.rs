@@ -86,6 +86,11 @@ impl Driver {
             matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })));
         if rejection.is_some() || is_quarantined {
             self.dispatcher.note_abstention(node);
+
+            // Report the clock instead of the quarantine, if waiting will not end it.
+            if is_quarantined && let Some(lead) = self.lead_if_far_ahead(node) {
+                return Err(self.reject_vote(node, &evidence, Rejection::ClockTooFar(lead)));
+            }
         }
 
         let proof = decision.map_err(|rejection| self.reject_vote(node, &evidence, rejection))?;
@@ -99,6 +104,12 @@ impl Driver {
 
         self.meters.voted(node, &reply);
         reply.map(|reply| proof.with(reply))
+    }
+
+    #[cold]
+    fn lead_if_far_ahead(&self, node: usize) -> Option<i64> {
+        let status = self.nodes[node].memory_status();
+        self.restart_guard.as_ref()?.lead_if_far_ahead(node, status, self.env.now())
     }
 
     /// Returns the error for a vote that does not count, and records it in the metrics.

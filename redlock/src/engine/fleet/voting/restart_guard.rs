@@ -17,12 +17,12 @@ use tokio::sync::Notify;
 
 use crate::engine::settings::Settings;
 use crate::env::{MutexGuard, lock};
-use crate::id::{Incarnation, Instant};
+use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::Node;
 use crate::protections::Protections;
 use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
 use crate::protocol::safety::verdict::Verdicts;
-use crate::protocol::{Clocks, LostReason, Quorum};
+use crate::protocol::{Clocks, LostReason, NodeMask, Quorum};
 pub(crate) use probes::known_states;
 pub(crate) use shift::Shift;
 use usage::UsageRecord;
@@ -161,6 +161,33 @@ impl RestartGuardState {
     /// Whether this node's clock is checked for jumps. Only a clock that can be set needs that.
     pub(crate) fn is_watched(&self, node: usize) -> bool {
         self.rules.watches(self.watched.get(node) == Some(&true))
+    }
+
+    /// The nodes whose time must stay out of floors, by the clock readings that are recorded.
+    pub(crate) fn far_ahead(&self, statuses: impl Iterator<Item = MemoryStatus>, now: Instant) -> NodeMask {
+        let mut far_ahead = NodeMask::default();
+        for (node, status) in statuses.enumerate() {
+            if self.lead_if_far_ahead(node, status, now).is_some() {
+                far_ahead.insert(node);
+            }
+        }
+        far_ahead
+    }
+
+    /// If this node is [far ahead](RestartGuard::is_far_ahead), returns its clock's distance from
+    /// the median.
+    #[cold]
+    pub(crate) fn lead_if_far_ahead(&self, node: usize, status: MemoryStatus, now: Instant) -> Option<i64> {
+        // A lock without a token can use the node, so such a client admits it.
+        if !self.has_fencing {
+            return None;
+        }
+
+        let clocks = &self.state().clocks;
+        if !self.rules.is_far_ahead(status, clocks.steady_offset(node)?, clocks.recent_offsets(now)) {
+            return None;
+        }
+        self.rules.clock_too_far(clocks, node, now)
     }
 
     /// Ends the monitor.

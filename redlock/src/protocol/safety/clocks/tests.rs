@@ -38,6 +38,20 @@ impl World {
 }
 
 #[test]
+fn only_a_known_clock_without_a_move_has_a_steady_offset() {
+    let mut world = World::new();
+    assert_eq!(world.clocks.steady_offset(0), None);
+
+    world.watch(1);
+    assert_eq!(world.clocks.steady_offset(0), Some(6_800));
+    assert_eq!(world.clocks.recent_offsets(world.now).collect::<Vec<_>>(), [7_200; 5]);
+
+    world.offsets[0] = 60_000_000;
+    world.watch(1);
+    assert_eq!(world.clocks.steady_offset(0), None);
+}
+
+#[test]
 fn new_client_trusts_clocks_near_the_median() {
     let mut world = World::new();
     world.offsets[4] = 60_000_000;

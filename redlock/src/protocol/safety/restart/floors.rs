@@ -4,14 +4,17 @@
 //! their data, at least one stores it. With five nodes, for example, that takes three of the other
 //! four. Such a node is a *witness* once it has reported its counter bound. The floor is the
 //! greatest counter bound of all nodes.
+//!
+//! A counter bound is never below its node's time. So the bound of a node that is not admitted is
+//! left out if its clock is far ahead.
 
 #[cfg(test)]
 mod tests;
 
 use super::{Agreed, NodeSets, ObservedNode, mismatch};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
-use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MAX_HANDOFFS;
+use crate::protocol::{NodeMask, Quorum};
 
 /// The most fencing tokens that one acquisition reserves: one for the first holder, and one for
 /// each handoff.
@@ -69,6 +72,18 @@ pub(crate) fn floor(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: 
     }
 
     seen.iter().filter_map(|node| node.counter_bound).max()
+}
+
+/// Keeps the counter bounds of the nodes in `far_ahead` from raising a floor. These nodes still
+/// count as having replied.
+pub(super) fn without_times(seen: &[ObservedNode], far_ahead: NodeMask) -> Vec<ObservedNode> {
+    let mut seen = seen.to_vec();
+    for (index, node) in seen.iter_mut().enumerate() {
+        if far_ahead.contains(index) {
+            node.counter_bound = node.counter_bound.and(Some(0));
+        }
+    }
+    seen
 }
 
 /// Whether a final floor must wait for more witnesses, by the table of [`floor`].

@@ -8,13 +8,14 @@ mod tests;
 
 use std::time::Duration;
 
+use super::floors::without_times;
 use super::{Action, ObservedNode, floor, provisional_floor};
 use crate::id::{
     Incarnation, Instant, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, Ttl, micros, millis_up,
 };
 use crate::protections::Protections;
 use crate::protocol::safety::membership::Judgement;
-use crate::protocol::{Clocks, DriftFactor, Moved, Quorum};
+use crate::protocol::{Clocks, DriftFactor, Moved, NodeMask, Quorum};
 
 /// The most by which a fencing counter can be ahead of its node's clock, in microseconds. The
 /// exception is a node that has explicitly recorded a higher counter bound.
@@ -45,6 +46,9 @@ pub(crate) struct NodeTiming {
     pub(crate) is_trusted: bool,
     /// Whether the clock is too far from the others for fencing tokens.
     pub(crate) is_too_far: bool,
+    /// The nodes, including this one, that are not admitted and whose clocks are
+    /// [far ahead](RestartGuard::is_far_ahead).
+    pub(crate) far_ahead: NodeMask,
     /// The lowest floor that the node may get. If its clock was set back, this covers the values
     /// that its fencing counters may have reached before then.
     pub(crate) min_floor: u64,
@@ -191,10 +195,17 @@ impl RestartGuard {
             return None;
         }
 
+        // Keep a node in quarantine while its clock is far ahead. It could not vote anyway, and
+        // once admitted, its time would enter the floor of every node that restarts.
+        if timing.far_ahead.contains(node) {
+            return None;
+        }
+
+        let seen = without_times(&judgement.seen, timing.far_ahead);
         let final_floor = if self.protections.fence_floor() {
-            floor(node, &judgement.seen, self.quorum, judgement.agreed)
+            floor(node, &seen, self.quorum, judgement.agreed)
         } else {
-            judgement.seen.get(node)?.counter_bound
+            seen.get(node)?.counter_bound
         };
         if let Some(floor) = final_floor {
             return Some(Mark::Admit { floor: floor.max(timing.min_floor) });
@@ -235,7 +246,8 @@ impl RestartGuard {
             return None;
         }
 
-        let floor = provisional_floor(node, &judgement.seen, judgement.agreed)?;
+        let seen = without_times(&judgement.seen, timing.far_ahead);
+        let floor = provisional_floor(node, &seen, judgement.agreed)?;
         Some(Mark::AdmitProvisionally { floor: floor.max(timing.min_floor), after })
     }
 
@@ -296,6 +308,28 @@ impl RestartGuard {
     /// trusted. It applies only to clocks that can be set.
     pub(crate) fn watches(&self, is_settable: bool) -> bool {
         is_settable && self.protections.clock_guard()
+    }
+
+    /// Whether a node that is not admitted has a clock so far ahead that no fencing token can come
+    /// from it. Its time then stays out of all floors. `offset` is the least offset of that clock
+    /// from ours, and `others` has the greatest offset of each clock that can be set.
+    ///
+    /// An admitted node never qualifies, because it may have granted while most clocks were as
+    /// wrong as its own.
+    pub(crate) fn is_far_ahead(
+        &self,
+        status: MemoryStatus,
+        offset: i64,
+        others: impl Iterator<Item = i64>,
+    ) -> bool {
+        if status.may_grant() || !self.protections.near_clocks() {
+            return false;
+        }
+
+        // The clocks of a round's votes are within `max_ttl` of their median, and so within twice
+        // that of each other. Each round includes a node of the quorum that this clock is ahead of.
+        let limit = offset.saturating_sub_unsigned(micros(2 * self.wanted.max_ttl));
+        others.filter(|&other| other < limit).count() >= self.quorum.size()
     }
 
     /// Returns how far a node's clock is from the median, if it is too far for the node to issue

@@ -295,7 +295,14 @@ fn admission_needs_a_trusted_clock_and_later_counter_bounds() {
         Some(guard().next_mark(0, marked(5, None), &judgement, timing, || Incarnation::new(2))?.mark)
     };
 
-    let due = NodeTiming { time: Some(0), was_due: true, is_trusted: true, is_too_far: false, min_floor: 0 };
+    let due = NodeTiming {
+        time: Some(0),
+        was_due: true,
+        is_trusted: true,
+        is_too_far: false,
+        far_ahead: crate::protocol::NodeMask::EMPTY,
+        min_floor: 0,
+    };
     assert_eq!(mark(due), Some(Mark::Admit { floor: 70 }));
     assert_eq!(mark(NodeTiming { min_floor: 90, ..due }), Some(Mark::Admit { floor: 90 }));
     assert_eq!(mark(NodeTiming { was_due: false, ..due }), None);

@@ -7,7 +7,7 @@ use redlock::testing::faulty::{Fault, Op};
 use redlock::{OwnerToken, Ttl};
 
 use super::fixture::{TTL, name};
-use crate::world::{World, millis};
+use crate::world::{Client, World, millis};
 
 const SECOND: i64 = 1_000_000;
 
@@ -68,6 +68,89 @@ fn clock_offset_above_max_ttl_gives_no_token() {
     world.sim.advance(TTL * 3);
     client.cut(1);
     drop(world.wait_for_lock(&client, TTL).unwrap());
+}
+
+const HOURS: i64 = 8 * 3_600 * SECOND;
+
+fn token(world: &World, client: &Client) -> u64 {
+    let guard = world.wait_for_lock(client, TTL * 4).unwrap();
+    let token = guard.fencing_token().unwrap().get();
+    world.sim.block_on(guard.finish());
+    token
+}
+
+fn assert_tokens_survive_a_loss_of_all_data(world: &World, client: &Client) {
+    let before = token(world, client);
+    world.nodes.iter().for_each(|node| node.crash_losing_memory());
+    world.sim.advance(TTL * 3);
+
+    let after = token(world, client);
+    assert!(after > before, "{after} after {before}");
+}
+
+#[test]
+fn clock_that_is_hours_ahead_raises_no_floor() {
+    for far in 0..3 {
+        let world = World::fresh(3);
+        world.nodes[far].step_clock(HOURS);
+        let client = world.member();
+        token(&world, &client);
+
+        world.nodes[(far + 1) % 3].crash_losing_memory();
+        world.sim.advance(TTL * 3);
+        assert!(!world.is_admitted(far));
+        let readiness = world.sim.block_on(client.locks.readiness());
+        assert!(format!("{readiness:?}").contains("ahead of the median"), "{readiness:?}");
+
+        // The client sees the correction as a clock that is set back.
+        world.nodes[far].step_clock(-HOURS);
+        world.sim.advance(TTL * 3);
+        assert!(world.is_admitted(far));
+
+        client.cut((far + 1) % 3);
+        token(&world, &client);
+        client.links[(far + 1) % 3].set(Fault::none());
+        assert_tokens_survive_a_loss_of_all_data(&world, &client);
+    }
+}
+
+#[test]
+fn init_leaves_a_clock_that_is_hours_ahead_out_of_the_floor() {
+    for far in 0..3 {
+        let world = World::fresh(3);
+        world.nodes[far].step_clock(HOURS);
+        let client = world.start(world.equal_links(0), |builder| builder.ttl(TTL).max_ttl(TTL).init());
+        assert_tokens_survive_a_loss_of_all_data(&world, &client);
+
+        let right_time = world.nodes[(far + 1) % 3].clock().unwrap().at(world.sim.now());
+        assert!(token(&world, &client) < right_time + 2 * SECOND as u64);
+    }
+}
+
+#[test]
+fn node_that_granted_with_a_wrong_clock_raises_the_floor() {
+    let world = World::fresh(3);
+    world.nodes[0].step_clock(HOURS);
+    world.nodes[1].step_clock(HOURS);
+    let before = token(&world, &world.member());
+    world.sim.advance(TTL);
+
+    // Only the first node still knows the token, and only its clock is still wrong.
+    world.nodes[1].step_clock(-HOURS);
+    world.nodes[1].crash_losing_memory();
+    world.nodes[2].crash_losing_memory();
+
+    let after = token(&world, &world.member());
+    assert!(after > before, "{after} after {before}");
+}
+
+#[test]
+fn client_without_fencing_admits_a_clock_that_is_hours_ahead() {
+    let world = World::fresh(3);
+    world.nodes[0].step_clock(HOURS);
+    let _client = world.client_with(|builder| builder.ttl(TTL).max_ttl(TTL).fencing(false));
+    world.sim.advance(TTL * 3);
+    assert!(world.is_admitted(0));
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn a_clock_that_is_set_ahead_does_not_end_a_quarantine() {
     let (world, _client) = World::initialised(3);
     world.nodes[0].crash_losing_memory();
     world.sim.advance(millis(3_000));
-    world.nodes[0].step_clock(60_000_000);
+    world.nodes[0].step_clock(15_000_000);
     world.sim.advance(TTL - millis(500));
     assert!(!world.is_admitted(0));
     world.sim.advance(TTL);

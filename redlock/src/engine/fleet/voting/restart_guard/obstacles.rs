@@ -12,7 +12,7 @@ use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, NodeError, NodeErrorKind};
 use crate::protocol::Trust;
 use crate::protocol::safety::validation::{
-    Evidence, Facts, GrantFacts, Purpose, Servers, Validated, validate_reply,
+    Evidence, Facts, GrantFacts, Purpose, Rejection, Servers, Validated, validate_reply,
 };
 
 impl RestartGuardState {
@@ -81,6 +81,12 @@ impl RestartGuardState {
 
             let kind = if let Some(error) = foreign.iter().find(|error| error.node == address) {
                 ObstacleKind::Failed(error.clone())
+            } else if status.marker().is_some()
+                && let Some(lead) = self.lead_if_far_ahead(index, status, now)
+            {
+                // The quarantine lasts until the clock is corrected.
+                let reason = Rejection::ClockTooFar(lead);
+                ObstacleKind::Failed(rejection::error(reason, Purpose::Vote, index, nodes, Some(self)))
             } else if let Some(kind) = ObstacleKind::of_marker(status, time) {
                 kind
             } else if status == MemoryStatus::Unknown {

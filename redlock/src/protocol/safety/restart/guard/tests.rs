@@ -6,8 +6,14 @@ use crate::protocol::safety::tests::*;
 
 const SECOND: u64 = 1_000_000;
 const FRESH: Incarnation = Incarnation::new(99);
-const DUE: NodeTiming =
-    NodeTiming { time: Some(UNTIL), was_due: true, is_trusted: true, is_too_far: false, min_floor: 0 };
+const DUE: NodeTiming = NodeTiming {
+    time: Some(UNTIL),
+    was_due: true,
+    is_trusted: true,
+    is_too_far: false,
+    far_ahead: NodeMask::EMPTY,
+    min_floor: 0,
+};
 /// One longest TTL after the quarantine.
 const OVERDUE: NodeTiming = NodeTiming { time: Some(UNTIL + 30 * SECOND), ..DUE };
 
@@ -82,6 +88,37 @@ fn provisional_admission_needs_another_max_ttl_and_a_near_clock() {
     ] {
         let expected = floor.map(|floor| Mark::AdmitProvisionally { floor, after: OURS.max_ttl });
         assert_eq!(mark(status, AWAY, timing), expected, "{status:?} {timing:?}");
+    }
+}
+
+#[test]
+fn clock_that_is_far_ahead_raises_no_floor_and_ends_no_quarantine() {
+    let mark_with = |node| {
+        let mut timing = DUE;
+        timing.far_ahead.insert(node);
+        mark(quarantined(1, OURS), quarantined(3, OURS), timing)
+    };
+
+    assert_eq!(mark(quarantined(1, OURS), quarantined(3, OURS), DUE), Some(Mark::Admit { floor: 102 }));
+    assert_eq!(mark_with(2), Some(Mark::Admit { floor: 101 }));
+    assert_eq!(mark_with(0), None);
+}
+
+#[test]
+fn clock_is_far_ahead_only_of_a_quorum_and_before_admission() {
+    const LIMIT: i64 = 60 * SECOND as i64;
+    let waiting = quarantined(1, OURS);
+
+    for (status, offset, others, expected) in [
+        (waiting, LIMIT + 1, [0, 0], true),
+        (EMPTY, LIMIT + 1, [0, 0], true),
+        (waiting, LIMIT + 1, [0, 1], false),
+        (waiting, -2 * LIMIT, [0, 0], false),
+        (admitted(1, OURS), LIMIT + 1, [0, 0], false),
+        (UNGUARDED, LIMIT + 1, [0, 0], false),
+    ] {
+        let is_far_ahead = guard().is_far_ahead(status, offset, others.into_iter());
+        assert_eq!(is_far_ahead, expected, "{status:?} {offset} {others:?}");
     }
 }
 
