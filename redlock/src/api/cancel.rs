@@ -10,7 +10,7 @@ use tokio::task::unconstrained;
 
 use crate::api::error::RunError;
 use crate::api::guard::LockGuard;
-use crate::{LockState, LostReason};
+use crate::{LockState, LostReason, ReleaseError};
 
 thread_local! {
     static IS_CUTTING_SHORT: Cell<bool> = const { Cell::new(false) };
@@ -70,7 +70,10 @@ pub(crate) async fn run_until<R, W: Future>(
 }
 
 /// Runs `work` under a lock, and cancels it if the lock is lost before it finishes.
-pub(crate) async fn run_under<W: Future>(guard: LockGuard, work: Pin<Box<W>>) -> Result<W::Output, RunError> {
+pub(crate) async fn run_under<W: Future>(
+    mut guard: LockGuard,
+    work: Pin<Box<W>>,
+) -> Result<W::Output, RunError> {
     let output = run_until(cut_short_at_loss(&guard), work).await.map_err(RunError::Lost)?;
 
     // Work that finishes after the loss must not count as a success.
@@ -78,9 +81,12 @@ pub(crate) async fn run_under<W: Future>(guard: LockGuard, work: Pin<Box<W>>) ->
         return Err(RunError::Lost(reason));
     }
 
-    // The lock was valid when the work ended, so the result counts even if the release is not
-    // confirmed.
-    let _ = guard.release().await;
+    // The lock seemed valid when the work ended. A caller may repeat the work after an error, so
+    // the result counts unless the release proves that the keys had vanished.
+    let released = guard.try_release().await;
+    if matches!(released, Err(ReleaseError::NotHeld { .. })) && guard.confirm_loss().await {
+        return Err(RunError::Lost(LostReason::Missing));
+    }
     Ok(output)
 }
 

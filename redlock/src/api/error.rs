@@ -572,8 +572,9 @@ pub enum RunError {
     /// the [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = did_not_run)]
     Acquire(#[from] AcquireError),
-    /// The lock was lost while the work ran. The future of the work was dropped.
-    #[error("the lock was lost while the work ran, and the work was cancelled: {0}")]
+    /// The lock was lost while the work ran. The work was cancelled, unless it had finished before
+    /// the loss was noticed.
+    #[error("the lock was lost while the work ran: {0}")]
     Lost(LostReason),
 }
 

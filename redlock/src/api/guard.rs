@@ -526,6 +526,18 @@ impl LockGuard {
         self.release_leases().await
     }
 
+    /// Whether the release, which has missed keys, proves a loss in one of the lock's groups.
+    pub(crate) fn confirm_loss(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            for hold in &self.held.holds {
+                if hold.lease.confirm_loss().await {
+                    return true;
+                }
+            }
+            false
+        })
+    }
+
     #[inline(never)]
     fn release_leases(&mut self) -> impl Future<Output = Result<(), ReleaseError>> {
         precompiled(async move {

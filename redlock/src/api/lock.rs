@@ -604,15 +604,18 @@ impl Lock {
     /// Nor are requests that it has sent. Do such work in [steps](Held::step), which keep the lock
     /// until their effects have landed. Give a longer job a token from [`Held::working`].
     ///
-    /// Returns once a majority of the nodes has confirmed the release. A failed release is not an
-    /// error, even if it finds that somebody has deleted the keys since the last renewal.
+    /// Returns once a majority of the nodes has confirmed the release. An unconfirmed release is
+    /// not an error.
     ///
     /// Cancel safe: a dropped future drops the work first, and then releases the lock in the
     /// background.
     ///
     /// # Errors
     /// * [`RunError::Acquire`] if the lock was not acquired.
-    /// * [`RunError::Lost`] if the lock was known to be lost before the work had ended.
+    /// * [`RunError::Lost`] if the lock was known to be lost before the work had ended, or if the
+    ///   release finds that its keys were deleted, replaced or revoked. In the second case the work
+    ///   has finished, and its output is dropped. A release that is skipped or deferred, as for a
+    ///   handoff, cannot find that.
     pub fn run<T, F, W>(&self, work: F) -> impl Future<Output = Result<T, RunError>> + use<T, F, W>
     where
         F: FnOnce(Held) -> W,

@@ -28,6 +28,7 @@
 //! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
 //! | An extension creates a key only in an incarnation that never granted it, or whose grants have expired | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::rolling_restart`, `scenarios::deleted_and_held_in_between` |
 //! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `scenarios::lost_reply`, `scenarios::dropped_acquire`, `settled_session_leaves_nothing` |
+//! | After finished work, `run` reports a loss only if the key is missing from nodes that grant locks, within the validity | `LockSession::proves_loss` | | `only_keys_that_are_missing_from_granting_nodes_prove_a_loss` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
 //! | A lock that is restored on a single node is lost if another client took a fencing token in between | `LeaseMachine::shows_rival` | `rival_token` | `scenarios::restarted_and_held_in_between` |
@@ -77,7 +78,7 @@
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
 //! | A node whose clock is far from the others cannot issue fencing tokens | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
-//! | A node whose clock is far ahead stays in quarantine, and its time raises no floor | `RestartGuard::is_far_ahead`, `floors::without_times` | | `clock_that_is_far_ahead_raises_no_floor_and_ends_no_quarantine` |
+//! | A node whose clock is far ahead stays in quarantine, and its time raises no floor | `RestartGuard::is_far_ahead`, `restart::without_times` | | `clock_that_is_far_ahead_raises_no_floor_and_ends_no_quarantine` |
 //! | **coarse_clock** | | | |
 //! | On memcached without the restart guard, a lost counter starts ahead of the client's wall clock | `coarse_clock::token_time`, `coarse_clock::lead` | `fence_coarse_clock` | `scenarios::memcached_tokens` |
 //! | **membership** | | | |

@@ -129,7 +129,7 @@ impl RunError {
     pub fn public_text(&self) -> &'static str {
         match self {
             Self::Acquire(error) => error.public_text(),
-            Self::Lost(_) => "the lock was lost, and the work was cancelled",
+            Self::Lost(_) => "the lock was lost while the work ran",
         }
     }
 

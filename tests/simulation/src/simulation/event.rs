@@ -104,6 +104,10 @@ pub(crate) enum Event<'a> {
     CutShort {
         hold: usize,
     },
+    /// The release of a lock that seemed valid has reported a loss.
+    FoundLost {
+        hold: usize,
+    },
     /// The work of a leader returns an error to `keep_running`.
     WorkFailed {
         hold: usize,
@@ -258,6 +262,7 @@ impl Event<'_> {
             | Self::StepDone { .. }
             | Self::StepAbandoned { .. }
             | Self::CutShort { .. }
+            | Self::FoundLost { .. }
             | Self::WorkFailed { .. }
             | Self::Promised { .. }
             | Self::ClockSet { .. }

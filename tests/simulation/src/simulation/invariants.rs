@@ -12,6 +12,7 @@
 //! | order, local order | Waiting processes are served by priority and then in order, unless a fault has hit them in the last 15 s. A caller passes them for a permit only if it leaves a lower slot free, or has done so for that slot in the last 100 ms. The tasks of one process are always served in order |
 //! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
 //! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
+//! | true loss | After finished work, `run` reports a loss only if keys have vanished without a quarantine. Restarts and delays never cause that |
 //! | renewals first | Under any load, no lock is lost while a quorum needs at most a quarter of its capacity for all renewals, and can answer the first windows in time |
 //! | true busy | A lock that is reported as busy has a holder or another waiter |
 //! | taken in time | On healthy nodes, no call fails as busy if its lock was free, and nobody was ahead of it, for the last five round trips of its wait. An overloaded process is exempt |
@@ -115,6 +116,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("one wins", progress::one_wins()),
         ("no idle waiter", progress::no_idle_waiter()),
         ("no loss", Box::new(progress::no_loss)),
+        ("true loss", Box::new(progress::true_loss)),
         ("renewals first", Box::new(load::renewals_first)),
         ("true busy", load::true_busy()),
         ("wait limit", Box::new(load::wait_limit)),

@@ -8,4 +8,5 @@ mod init;
 mod max_ttl;
 mod memories;
 mod prediction;
+mod releases;
 mod restore;

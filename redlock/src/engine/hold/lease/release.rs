@@ -5,16 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+
 use super::Lease;
 use super::subscription::{Replies, Subscriber, Subscription, Topic};
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::{NodeVote, Nodes};
 use crate::engine::hold::error::{ReleaseError, release_end};
-use crate::id::Instant;
+use crate::id::{Instant, MemoryStatus};
 use crate::node::{Refusal, RefusalReason};
 use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
-use crate::protocol::{Backoff, LostReason, ReleaseOutcome, RoundFailure, Vote};
+use crate::protocol::{Backoff, LostReason, NodeMask, ReleaseOutcome, RoundFailure, Vote};
 use crate::telemetry::{LockEvent, events};
 
 /// The first pause before a failed release is repeated.
@@ -27,6 +31,8 @@ const RETRY_TICK: Duration = Duration::from_millis(500);
 /// A shorter tick, used while a node may be reconnecting, because not every store reports its
 /// reconnects.
 const RECONNECT_TICK: Duration = Duration::from_millis(100);
+/// The least time that a node gets to show its marker, after a release has missed the key.
+const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Lease {
     /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer
@@ -52,6 +58,49 @@ impl Lease {
             self.driver.meters.released(release_end(&result));
             result
         }
+    }
+
+    /// Whether a release that has missed keys proves that the lock was lost. Checks the nodes that
+    /// may have lacked the key, until they prove it or none is left.
+    #[cold]
+    pub(crate) fn confirm_loss(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let mut checks = FuturesUnordered::new();
+            for node in 0..self.driver.nodes().len() {
+                if self.inspect(|machine, _| machine.session().release_vote(node)) != Some(Vote::Granted) {
+                    checks.push(async move { (node, self.grants_locks(node).await) });
+                }
+            }
+
+            let mut granting = NodeMask::default();
+            while let Some((node, grants_locks)) = checks.next().await {
+                if grants_locks {
+                    granting.insert(node);
+                }
+                if self.inspect(|machine, now| machine.session().proves_loss(granting, now)) {
+                    return true;
+                }
+            }
+            false
+        })
+    }
+
+    /// Whether a node is known to grant locks now. That takes a probe, because a release does not
+    /// read the marker, and so misses a flush.
+    async fn grants_locks(&self, node: usize) -> bool {
+        let store = &self.driver.nodes()[node];
+        let before = store.memory_status();
+        if before == MemoryStatus::Unguarded {
+            return true;
+        }
+        if !before.may_grant() {
+            return false;
+        }
+
+        // A probe has a counter bound only if the node still has the marker that the client knows.
+        let replies = self.driver.probe_each([node], self.driver.check_timeout(MIN_PROBE_TIMEOUT)).await;
+        let has_marker = matches!(&replies[..], [(_, Ok(identity))] if identity.ceiling.is_some());
+        has_marker && store.memory_status() == before
     }
 
     /// Ends the hold of a guard that is dropped, and releases its keys unless they must stay.

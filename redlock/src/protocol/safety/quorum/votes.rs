@@ -33,7 +33,8 @@ pub(crate) enum ReleaseOutcome {
     Pending,
     /// A quorum had the lock and has released it, so it was held to the end.
     Released,
-    /// Too many nodes lacked the key for the lock to have been held.
+    /// Too many nodes lacked the key for a quorum. The lock can still have been exclusive, if some
+    /// of them are in quarantine.
     NotHeld,
     /// Too few nodes replied to decide.
     Unconfirmed,

@@ -7,7 +7,7 @@ use super::LockSession;
 use super::account::NodeAccount;
 use crate::id::Instant;
 use crate::protocol::safety::validation::{Evidence, Rejection, Servers, validate_reply};
-use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
+use crate::protocol::{NodeMask, ReleaseOutcome, Vote, VoteTally};
 
 /// The progress of a release. It only moves forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +155,20 @@ impl LockSession {
     /// The outcome for the caller of [`release`](Self::release), so far.
     pub(crate) fn release_outcome(&self) -> ReleaseOutcome {
         self.releases.as_ref().map_or(ReleaseOutcome::Pending, |releases| releases.votes.release_outcome())
+    }
+
+    /// Whether the release proves that the lock was lost within its validity. `granting` has the
+    /// nodes that were found to grant locks after the release began, and `now` is later than that.
+    ///
+    /// A missing key alone proves nothing. A node that has lost its data keeps others out by its
+    /// quarantine, and after the validity a key may simply have expired.
+    pub(crate) fn proves_loss(&self, granting: NodeMask, now: Instant) -> bool {
+        if now >= self.valid_until {
+            return false;
+        }
+
+        let lacking = (0..self.nodes.len()).filter(|&node| self.release_vote(node) == Some(Vote::NotGranted));
+        self.quorum.blocked_by(lacking.filter(|&node| granting.contains(node)).count())
     }
 
     /// One node's reply to [`release`](Self::release).

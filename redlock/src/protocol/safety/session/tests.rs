@@ -243,6 +243,29 @@ fn only_counted_removals_confirm_a_release() {
 }
 
 #[test]
+fn only_keys_that_are_missing_from_granting_nodes_prove_a_loss() {
+    const MISSING: ReleaseReply = ReleaseReply::Done { was_held: false, settled: true };
+
+    // The third node has never had the key.
+    for (second, granting, now, is_lost) in [
+        (MISSING, &[1, 2][..], 99, true),
+        (MISSING, &[1, 2], 100, false),
+        (MISSING, &[0, 2], 99, false),
+        (MISSING, &[0, 1], 99, false),
+        (ReleaseReply::Failed, &[0, 1, 2], 99, false),
+    ] {
+        let mut session = releasing();
+        session.valid_until = at(100);
+        session.on_release(0, REMOVED);
+        session.on_release(1, second);
+
+        let mut mask = NodeMask::default();
+        granting.iter().for_each(|&node| assert!(mask.insert(node)));
+        assert_eq!(session.proves_loss(mask, at(now)), is_lost, "{second:?} {granting:?} {now}");
+    }
+}
+
+#[test]
 fn second_call_repeats_only_the_failed_release() {
     let mut session = releasing();
     session.on_release(0, ReleaseReply::Failed);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError};
+use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError, RunError};
 
 use crate::groups::world::{Client, Sets, TTL, World};
 
@@ -67,6 +67,24 @@ fn both_groups_are_renewed_and_either_loss_counts() {
             assert!(matches!(error, ReleaseError::NotHeld { .. }), "{error}");
             world.sim.advance(Duration::from_millis(10));
             assert_eq!(holders(&world, &sets.name), [0, 0]);
+        }
+    }
+}
+
+#[test]
+fn run_reports_keys_that_vanish_in_either_group() {
+    for sets in &Sets::both() {
+        for lost_in in 0..2 {
+            let (world, client) = setting(sets);
+            let nodes = [&world.old, &world.added][lost_in];
+            let world = &world;
+            let run = client.changing.lock(&sets.name).run(|held| async move {
+                world.sim.sleep(Duration::from_millis(10)).await;
+                nodes.iter().for_each(|node| node.evict(held.name()));
+            });
+
+            let result = world.sim.block_on(run);
+            assert!(matches!(result, Err(RunError::Lost(LostReason::Missing))), "{result:?}");
         }
     }
 }

@@ -266,6 +266,19 @@ pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
+/// After finished work, `run` reports a loss only after a fault that removes keys without a quarantine.
+pub(super) fn true_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::FoundLost { hold } = event else { return Ok(()) };
+    let hold = &scene.holds[*hold];
+    let asked = scene.leases[&hold.owner].sent;
+
+    let may_have_lost_keys = scene.is_excused(hold)
+        || !scene.clock_error().is_zero()
+        || scene.nodes().any(|node| scene.has_evicted(node, asked))
+        || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty());
+    forbid(!may_have_lost_keys, || format!("call {} reports a false loss of {:?}", hold.call, hold.name))
+}
+
 /// A call does not blame the nodes while those that it needs are healthy.
 pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ended { call: number, result: CallResult::Unavailable(message) } = event else {

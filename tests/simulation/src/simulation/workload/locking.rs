@@ -1,11 +1,14 @@
 //! Acquires, holds and releases locks and permits.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::{join_all, select_all};
 use redlock::node::{LockMode, NodeErrorKind};
-use redlock::{AcquireError, Lock, LockGuard, LockName, NodeReport, NodeVote, Permit, RunError, Semaphore};
+use redlock::{
+    AcquireError, Held, Lock, LockGuard, LockName, LockState, NodeReport, NodeVote, Permit, RunError,
+    Semaphore,
+};
 
 use super::caller::{Caller, Holder};
 use super::work::owning;
@@ -214,7 +217,9 @@ impl Process {
 
     async fn run(&self, caller: &Caller<'_>, request: &Request) -> Result<(), RunError> {
         let target = &request.targets[0];
-        let work = |held, slot| {
+        let view = OnceLock::new();
+        let work = |held: Held, slot| {
+            view.get_or_init(|| held.clone());
             let holder = caller.got(target, slot, held, None);
             caller.end(&CallResult::Ok);
 
@@ -224,9 +229,24 @@ impl Process {
             let work = async move { self.hold(&*holders).await };
             owning(resource, self.cancellable(caller, hold, Duration::ZERO, work))
         };
-        match self.semaphore_for(target, request) {
+        let result = match self.semaphore_for(target, request) {
             Some(semaphore) => semaphore.run(work).await,
             None => self.lock_for(target, request).run(|held| work(held, 0)).await,
+        };
+
+        if let (Err(RunError::Lost(_)), Some(held)) = (&result, view.get())
+            && held.state() == LockState::Released
+        {
+            self.report_found_loss(held);
+        }
+        result
+    }
+
+    fn report_found_loss(&self, held: &Held) {
+        let owner = redlock::testing::owners_of(held)[0];
+        let mut state = self.world.ledger.now();
+        if let Some(hold) = state.scene.leases[&owner].hold {
+            state.tell(&Event::FoundLost { hold });
         }
     }
 
