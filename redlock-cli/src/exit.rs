@@ -125,6 +125,7 @@ impl From<AcquireError> for CliError {
             | AcquireError::TtlAboveMax { .. }
             | AcquireError::LeastTimeAboveMax { .. }
             | AcquireError::EndsWithHolder { .. }
+            | AcquireError::CannotListPeriods { .. }
             | AcquireError::NodeSetChanged { .. } => Self::Misconfigured(message),
             _ => Self::Other(message),
         }

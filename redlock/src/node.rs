@@ -284,7 +284,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Returns the names in `scope` that have a period record. [`period`](Node::period) must find
-    /// each record under the listed name, in the same scope. Optional. Read-only.
+    /// each record under the listed name, in the same scope. Read-only. Optional, but
+    /// [`Lock::once_per`](crate::Lock::once_per) needs it in a quorum of several nodes.
     fn list_periods(self: Arc<Self>, _scope: PeriodScope) -> NodeFuture<NamePage> {
         unsupported(self.address(), "this kind of node cannot list its period records")
     }

@@ -3,6 +3,7 @@
 mod abandon;
 mod change;
 mod replacement;
+mod server;
 mod status;
 mod steps;
 

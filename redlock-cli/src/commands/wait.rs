@@ -7,6 +7,8 @@ mod watcher;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use redlock::PeriodError;
+use redlock::node::NodeErrorKind;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
@@ -14,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::duration::{self, millis, readable};
 use crate::exit::{self, CliError};
 use crate::hints;
+use crate::log;
 use crate::output;
 use crate::source::Source;
 use progress::ProgressDisplay;
@@ -32,6 +35,8 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 /// a client: it starts the quarantine of a new or restarted node, and admits the node afterwards.
 /// It never shortens a quarantine or takes a lock, and you can interrupt it at any time.
 ///
+/// At the end it copies the records of --once-per to each node that lacks them.
+///
 /// If two host names resolve to the same server, the command waits up to a minute for that to
 /// change, because one may be stale after a restart.
 ///
@@ -46,7 +51,7 @@ Examples:
   redlock wait --timeout 10m
   redlock wait --timeout 0 --json
 
-Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, \
+Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, or may lack a record of --once-per, \
 78 the configuration is wrong or missing, or clients cannot start until a setting is changed")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -75,10 +80,13 @@ impl Args {
         let started = Instant::now();
         let mut watcher = Watcher::new(self.source.builder()?, self.source.reads_max_ttl());
         let (fleet, limit) = self.poll(&mut watcher, started).await?;
+        let error = match failure(&fleet, limit) {
+            Some(error) => Some(error),
+            None => copy_periods(&watcher).await.err(),
+        };
         let waited = started.elapsed();
         watcher.close().await;
 
-        let error = failure(&fleet, limit);
         if self.json {
             output::line(format_args!("{:#}", to_json(&fleet, waited, limit, error.as_ref())));
         } else if error.is_none() {
@@ -123,6 +131,28 @@ impl Args {
                 Err(_) => return Ok((fleet, limit)),
             }
         }
+    }
+}
+
+/// Copies the records of `--once-per`, because the client that has admitted a node may have exited
+/// before it could.
+async fn copy_periods(watcher: &Watcher) -> Result<(), CliError> {
+    let Some(client) = watcher.client() else { return Ok(()) };
+
+    match client.copy_periods().await {
+        Ok(()) => Ok(()),
+        // Clients with the same configuration start no periods, but those of another user may.
+        Err(PeriodError::CannotList { nodes, .. }) => {
+            if nodes.iter().any(|node| node.kind == NodeErrorKind::Denied) {
+                log::warn(
+                    "no --once-per records were copied; if any client has such jobs, grant this user +scan",
+                );
+            }
+            Ok(())
+        }
+        Err(error) => Err(CliError::Unavailable(format!(
+            "every node can grant, but one may lack a record of --once-per, so do not restart another: {error}"
+        ))),
     }
 }
 

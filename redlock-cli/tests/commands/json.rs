@@ -40,9 +40,6 @@ fn printed(ran: &Finished) -> BTreeSet<String> {
 #[test]
 fn every_key_is_in_the_manual() {
     let fleet = fleet(3);
-    for server in &fleet {
-        server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
-    }
     let locks = client(&fleet.urls()).build_blocking().unwrap();
     let _guard = locks.election("a").campaign().unwrap();
     let _reader = locks.lock("c").shared().acquire().unwrap();

@@ -3,17 +3,15 @@
 use redlock::testing::servers::MemcachedServer;
 use serde_json::Value;
 
-use crate::support::{Sandbox, at, client, finish, fleet, on};
+use crate::support::{Sandbox, at, client, finish, fleet, on, set_scan};
 
 #[test]
 fn all_locks_that_are_held_are_shown_with_their_holders() {
     let fleet = fleet(3);
     let list = |arguments: &[&str]| finish(on(&fleet, &[&["list"], arguments].concat()));
-    // The usual user may not look for keys.
+    set_scan(&fleet, false);
     list(&[]).exits(78).reports("listing locks needs the ACL permission +scan");
-    for server in &fleet {
-        server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
-    }
+    set_scan(&fleet, true);
     assert_eq!(list(&[]).exits(0).stdout, "No lock is held.\n");
 
     let locks = client(&fleet.urls()).build_blocking().unwrap();

@@ -12,7 +12,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, BuildError, LocksBuilder};
 use redlock_testkit::support::LIMIT;
 
-use crate::support::{Finished, Process, SHORT_TTL, eventually, finish, quick};
+use crate::support::{Finished, Process, SHORT_TTL, eventually, finish, hidden, quick, set_scan};
 
 /// Servers of which the first `nodes` are a fleet, and the others are spare.
 fn start(nodes: usize, spare: usize) -> RedisFleet {
@@ -30,7 +30,9 @@ fn client(fleet: &RedisFleet, nodes: impl IntoIterator<Item = usize>, number: u6
 /// `redlock nodes` with the same configuration as such a client.
 fn command(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Command {
     let urls: Vec<String> = nodes.iter().map(|&node| fleet.server(node).url()).collect();
-    quick(&urls, &[&["nodes"], words, &["--node-set", &number.to_string()]].concat())
+    let mut command = quick(&urls, &["nodes"]);
+    command.args(words.iter().map(|word| hidden(word))).args(["--node-set", &number.to_string()]);
+    command
 }
 
 fn run(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Finished {
@@ -124,9 +126,10 @@ fn a_period_outlives_every_node_that_stored_it() {
     };
     job(client(&fleet, [0], 0)).unwrap();
     let add = ["add", &fleet.server(1).url(), "--yes"];
+    set_scan(&fleet, false);
     run(&fleet, &[0], 0, &add).exits(75);
     run(&fleet, &[0], 0, &add).exits(0).prints("If you use --once-per").prints("+scan");
-    fleet.iter().for_each(|server| drop(server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap()));
+    set_scan(&fleet, true);
     run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
     let remove = ["remove", &fleet.server(0).address(), "--yes"];
     run(&fleet, &[0, 1], 1, &remove).exits(75);

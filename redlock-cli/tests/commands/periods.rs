@@ -1,5 +1,7 @@
 //! `redlock run --once-per` and `redlock reset` on every store.
 
+mod restarts;
+
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, ZooKeeperEnsemble};
 
 use crate::support::{Finished, at, finish, fleet, on};

@@ -14,16 +14,9 @@ use crate::support::{Sandbox, at, client, finish, fleet, on, redlock};
 const READERS: [&[&str]; 5] =
     [&["status", "a"], &["list"], &["observe", "--once", "a"], &["nodes", "status"], &["doctor"]];
 
-fn allow_scan(fleet: &RedisFleet) {
-    for server in fleet {
-        server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
-    }
-}
-
 #[test]
 fn nodes_that_lost_data_prove_no_lock_free() {
     let fleet = fleet(3);
-    allow_scan(&fleet);
     for server in fleet.iter().take(2) {
         server.command(&["FLUSHALL"]).unwrap();
     }
@@ -37,7 +30,6 @@ fn nodes_that_lost_data_prove_no_lock_free() {
 #[tokio::test]
 async fn a_connected_reader_notices_a_flush_with_its_next_query() {
     let (redis, memcached) = (RedisFleet::start(1).unwrap(), MemcachedServer::start().unwrap());
-    allow_scan(&redis);
     let mut readers = Vec::new();
     for urls in [redis.urls(), vec![memcached.url()]] {
         finish(at(&urls, &["init", "--yes"])).exits(0);
@@ -58,7 +50,6 @@ async fn a_connected_reader_notices_a_flush_with_its_next_query() {
 #[test]
 fn readers_write_nothing_to_new_redis_servers() {
     let fleet = RedisFleet::start(3).unwrap();
-    allow_scan(&fleet);
     for reader in READERS {
         let ran = finish(on(&fleet, reader));
         assert!(matches!(ran.code, Some(0 | 1 | 69)), "{ran}");
@@ -163,7 +154,6 @@ fn a_revoked_name_can_be_acquired_at_once_on_every_store() {
 #[test]
 fn a_list_may_take_longer_than_the_timeout_of_one_page() {
     let fleet = fleet(1);
-    allow_scan(&fleet);
 
     // On a busy machine, one script for all keys would outlast the fixture's timeout.
     let fill_page = "for i = 1, 1000 do redis.call('SET', 'other:' .. ARGV[1] .. ':' .. i, '') end";
@@ -189,7 +179,6 @@ fn a_list_may_take_longer_than_the_timeout_of_one_page() {
 #[test]
 fn output_that_cannot_be_written_is_a_failure() {
     let fleet = fleet(1);
-    allow_scan(&fleet);
     let full = || File::options().write(true).open("/dev/full").unwrap();
     let others = [
         &["observe", "a"][..],

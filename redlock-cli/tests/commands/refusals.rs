@@ -119,6 +119,50 @@ fn user_in_the_nodes_option_gets_its_password_from_a_file() {
     finish(redlock(["run", "--nodes", &directory]).args(&JOB[1..])).exits(0);
 }
 
+#[test]
+fn password_in_a_change_of_nodes_is_refused() {
+    for url in ["redis://app:SECRET@127.0.0.1:1", ":SECRET@127.0.0.1:1", "redis://app:a/SECRET@127.0.0.1:1"] {
+        let url = url.replace("SECRET", SECRET);
+        for (arguments, remedy) in [
+            (&["add", &url][..], "@FILE"),
+            (&["replace", "127.0.0.1:2", &url], "@FILE"),
+            (&["remove", &url], "@FILE"),
+            (&["replace", &url, "127.0.0.1:2"], "@FILE"),
+            (&["remove", "127.0.0.1:2", "--gone", &url], "HOST:PORT"),
+            (&["replace", "127.0.0.1:2", "127.0.0.1:3", "--gone", &url], "HOST:PORT"),
+        ] {
+            let ran = finish(with_variable(&["nodes"], "127.0.0.1:2").args(arguments)).exits(78);
+            assert_says(&ran, &["has a password", remedy]);
+        }
+    }
+}
+
+#[test]
+fn added_node_gets_its_own_login_from_a_file() {
+    let (fleet, new, sandbox) = (fleet(1), RedisServer::start().unwrap(), Sandbox::new());
+    new.command(&["ACL", "SETUSER", "app", "on", &format!(">{SECRET}"), "~*", "+@all"]).unwrap();
+    let url = format!("redis://app:{SECRET}@{}", new.address());
+    let add = |bytes: &[u8]| {
+        fs::write(sandbox.path("url"), bytes).unwrap();
+        let file = format!("@{}", sandbox.path("url").display());
+        finish(configured(&fleet.urls(), "", &["nodes", "add", &file, "--yes", "--abandon"]))
+    };
+
+    let utf16: Vec<u8> = url.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (bytes, cause) in [
+        (&b"\n"[..], "one line"),
+        (format!("{url}\n{url}").as_bytes(), "one line"),
+        (&utf16, "not UTF-8"),
+        (url.repeat(1_000).as_bytes(), "larger than 16 KiB"),
+    ] {
+        assert_says(&add(bytes).exits(78), &["URL: ", cause]);
+    }
+
+    for text in [url.clone(), format!("\u{feff}{url}\r\n")] {
+        add(text.as_bytes()).exits(0);
+    }
+}
+
 /// Checks that the library and the command refuse this file with the same message.
 #[track_caller]
 fn assert_file_refused(sandbox: &Sandbox, text: &str, words: &[&str]) {

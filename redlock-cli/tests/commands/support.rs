@@ -41,15 +41,24 @@ pub(crate) fn config(urls: &[String], settings: &str) -> String {
 
 /// The binary with a file of [`config`]. No option or variable sets the timeouts.
 pub(crate) fn configured(urls: &[String], settings: &str, arguments: &[&str]) -> Command {
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_CONFIG", file_with(&config(urls, settings)));
+    command
+}
+
+fn file_with(text: &str) -> PathBuf {
     thread_local! {
         /// The files of one test, which are removed at its end.
         static FILES: TempDir = tempfile::tempdir().unwrap();
     }
     let (_, file) = FILES.with(|files| NamedTempFile::new_in(files)).unwrap().keep().unwrap();
-    std::fs::write(&file, config(urls, settings)).unwrap();
-    let mut command = redlock(arguments);
-    command.env("REDLOCK_CONFIG", file);
-    command
+    std::fs::write(&file, text).unwrap();
+    file
+}
+
+/// An argument of `redlock nodes`. A URL with a login moves to a file.
+pub(crate) fn hidden(argument: &str) -> String {
+    if argument.contains('@') { format!("@{}", file_with(argument).display()) } else { argument.to_owned() }
 }
 
 /// The binary on these nodes.
@@ -166,6 +175,13 @@ pub(crate) fn fleet(count: usize) -> RedisFleet {
     let fleet = RedisFleet::start(count).unwrap();
     drop(client(&fleet.urls()).init_blocking().unwrap());
     fleet
+}
+
+/// Grants or revokes the permission to list keys, which the user of a test server has at first.
+pub(crate) fn set_scan<'a>(servers: impl IntoIterator<Item = &'a RedisServer>, is_allowed: bool) {
+    for server in servers {
+        server.command(&["ACL", "SETUSER", "locker", if is_allowed { "+scan" } else { "-scan" }]).unwrap();
+    }
 }
 
 /// Servers for [`unguarded`] clients. Their clocks run ten times slower, so a stalled waiter keeps

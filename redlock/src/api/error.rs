@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::fleet::readiness::{ObstacleKind, Readiness};
-use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
+use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, in_one_line, readiness_of};
 use crate::engine::period::Period;
 use crate::engine::query::inspect::Holding;
 use crate::env::RandomError;
 use crate::id::{InvalidName, InvalidTtl, LockName, debug_as_message, slot};
-use crate::node::RefusalReason;
+use crate::node::{NodeError, RefusalReason};
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 
@@ -515,6 +515,18 @@ pub enum AcquireError {
     PeriodUnsupported {
         /// The address of the node.
         node: Arc<str>,
+    },
+    /// Too few of several nodes can list their period records. Nobody could then copy a record back
+    /// to a node that has restarted, so the job could run twice in its period.
+    #[error(
+        "a periodic job on several nodes needs a list of their records, to restore them after a restart; \
+         on Redis, grant +scan, and on memcached, move the job to another store ({})",
+        in_one_line(nodes)
+    )]
+    #[non_exhaustive]
+    CannotListPeriods {
+        /// The nodes that have refused, with the reasons.
+        nodes: Vec<NodeError>,
     },
     /// The lock was granted, but lost before its [period](crate::Lock::once_per) was started or
     /// reset.

@@ -340,6 +340,10 @@ impl Lock {
     /// has lost its data, or if most of their clocks are set forward. Two runs still do not
     /// overlap.
     ///
+    /// Several nodes must be able to list their records, so that one that has restarted can get
+    /// them back. Redis needs the permission `+scan` for that, and memcached cannot do it. Otherwise
+    /// acquiring fails with [`AcquireError::CannotListPeriods`]. A single node needs no list.
+    ///
     /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing
     /// token.
     ///
@@ -348,7 +352,7 @@ impl Lock {
     /// |---|---|
     /// | The job is cancelled or revoked, or its client dies just before it | The period is used up, until a reset |
     /// | No quorum replies | An error, never a skip |
-    /// | Nodes restart empty | Each attempt that skips the job copies the record back to them, even during their quarantine; `redlock wait` does not. If all nodes lose the record between two attempts, the job is due. With persistence, the record survives a restart |
+    /// | Nodes restart empty | The record is copied back by the client that ends a quarantine, by [`copy_periods`](crate::Locks::copy_periods), and by each attempt that skips the job. If all nodes lose it before that, the job is due. With persistence, the record survives a restart |
     /// | Sentinel or a Cluster fails over | A start that was not replicated can be lost. In a planned Sentinel failover, the client records the start again on the new master, provided that this master accepts writes before the lock expires or the client exits |
     /// | A node misses that a period was reset or given back | The job is due as long as one of the nodes that reply has recorded the end of the period |
     /// | Clocks differ or are changed | The period follows the median of the nodes' clocks, so its precision depends on how well they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks are used |

@@ -16,7 +16,7 @@ use crate::engine::core::ClientState;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, Readiness};
 use crate::engine::fleet::voting::preflight::{Criteria, Report};
-use crate::engine::period::{Period, PeriodError};
+use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::query::inspect::{Holding, ListError, LockView};
 use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
@@ -265,6 +265,24 @@ impl Locks {
         async move { client.queries.periods().await }
     }
 
+    /// Copies the records of [`once_per`](Lock::once_per) to every node that lacks them.
+    /// Call it between two restarts, as `redlock wait` does. The client that ends a
+    /// node's quarantine copies them too, but may exit before it has finished.
+    ///
+    /// This scans all keys of each Redis. With a single node it does nothing. It covers all
+    /// prefixes, unless a node is etcd, ZooKeeper or a directory, or the restart guard is off.
+    ///
+    /// Idempotent and cancel safe.
+    ///
+    /// # Errors
+    /// * [`PeriodError::Unavailable`] if a node may still lack a record.
+    /// * [`PeriodError::CannotList`] on memcached, or without the Redis permission `+scan`.
+    pub fn copy_periods(&self) -> impl Future<Output = Result<(), PeriodError>> + Send + use<> {
+        let client = Arc::clone(&self.client);
+        let nodes = Vec::from_iter(0..self.nodes().len());
+        async move { period::refill(&client.driver, &nodes).await }
+    }
+
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended.
     /// Use it on a hung holder whose machine you cannot log in to. Returns the holder, or `None` if
     /// nobody held the lock.
@@ -312,7 +330,8 @@ impl Locks {
     /// on the nodes. A lock is never released while its guard is open, because the holder may still
     /// be acting. A [step](crate::Step) or a [work token](crate::Working) counts as an open guard,
     /// so choose a timeout that outlasts its work. The shutdown also waits for a release that an
-    /// abandoned step delays.
+    /// abandoned step delays, and for a [copy of the period records](Locks::copy_periods) that this
+    /// client has begun in the background.
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
     /// [`Election::run`](crate::Election::run) returns when their work has ended. The work's future

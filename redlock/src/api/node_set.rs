@@ -191,8 +191,7 @@ impl NodeSetChange {
     /// # Errors
     /// [`PeriodError`] if too few nodes reply, if a node of the new set may lack a record, or if
     /// the nodes cannot list the records. Redis needs the permission `+scan` for that, and
-    /// memcached cannot list its items. If listing is not possible, let each job make one attempt,
-    /// which copies that job's record.
+    /// memcached cannot list its items.
     pub async fn copy_periods(&self) -> Result<usize, PeriodError> {
         self.change.copy_periods().await
     }

@@ -16,6 +16,7 @@ use crate::engine::hold::open_leases::OpenLeases;
 use crate::engine::hold::open_tickets::OpenTickets;
 use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
+use crate::engine::period::Refills;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
 use crate::env::Watchdog;
@@ -37,6 +38,7 @@ pub(crate) struct ClientState {
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
     pub(crate) open_tickets: Arc<OpenTickets>,
+    pub(super) refills: Refills,
     watchdog: OnceLock<Watchdog>,
     /// Whether acquiring has stopped.
     closed: AtomicBool,
@@ -55,9 +57,14 @@ impl ClientState {
         let renewal = Renewal::start(&driver);
         driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
 
+        // The inspection at the start may have admitted a node already.
+        let refills = Refills::default();
+        refills.start_due(&driver);
+
         // Do not start the monitor in a read-only client, because it writes markers.
         if !settings.is_read_only {
-            NodeMonitor::start(&driver);
+            let refills = refills.clone();
+            NodeMonitor::start(&driver, move |driver| refills.start_due(driver));
         }
 
         let host_and_pid = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
@@ -76,6 +83,7 @@ impl ClientState {
             recent_names: RecentNames::default(),
             open_leases: OpenLeases::new(),
             open_tickets: OpenTickets::new(),
+            refills,
             watchdog: OnceLock::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),
@@ -91,8 +99,8 @@ impl ClientState {
     }
 
     /// Stops acquisitions and leaders, withdraws all waiters, and releases every lease that has not
-    /// been delivered to a caller. Then waits until all guards are dropped and all releases are
-    /// settled, for `timeout` at most. Returns whether that was enough time.
+    /// been delivered to a caller. Then waits until all guards are dropped, all releases are
+    /// settled and all period records are copied, for `timeout` at most. Returns whether that was enough time.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);
@@ -115,6 +123,7 @@ impl ClientState {
                 self.renewal.emptied().await;
                 self.driver.all_settled().await;
                 self.driver.close_idle_sessions().await;
+                self.refills.finished().await;
             };
             let is_drained = before(env, Some(env.now().saturating_add(timeout)), drained).await.is_some();
             log::flush();

@@ -7,6 +7,7 @@
 
 mod copy;
 mod query;
+mod refill;
 mod register;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
+use crate::node::NodeError;
 use crate::protections::Protections;
 use crate::protocol::LostReason;
 use crate::protocol::safety::period::validate_lock;
@@ -24,6 +26,7 @@ use crate::protocol::safety::period::validate_lock;
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
 pub(crate) use query::{inspect, inspect_each, list};
+pub(crate) use refill::{Refills, refill};
 pub(crate) use register::{NoQuorum, Register};
 
 /// A held lock in one group of nodes, together with the [`Register`] that reads and writes its
@@ -43,6 +46,8 @@ pub(crate) enum PeriodFailure {
     NotDue(Box<Period>),
     /// Too few nodes have read or stored the record.
     NoQuorum(NoQuorum),
+    /// These nodes do not list their records, so the others could lose one in turn.
+    CannotList(Vec<NodeError>),
     /// The lock that protects the record was lost.
     Lost(LockName, LostReason),
     /// A shutdown has released that lock.
@@ -102,7 +107,7 @@ async fn write_starts(
     for (LockedRegister { register, hold, holder }, length) in periods {
         // Check that we still hold the lock after reading the record. If we had lost the lock,
         // another client could have changed the record in the meantime.
-        let reading = register.read().await?;
+        let reading = register.read_before_start().await?;
         ensure_held(hold, &register.driver.protections)?;
 
         if let Some(period) = Period::of(&register.name, &reading) {

@@ -10,7 +10,7 @@
 //! heap size.
 //!
 //! [`RedisServer::url`] logs in as an ACL user with exactly the permissions that the library
-//! documents. So anything that works with this URL also works with the documented rule.
+//! documents, including the `+scan` that lists and periodic jobs need.
 //! [`RedisServer::admin_url`] is the default user, who may do everything.
 //!
 //! ```no_run

@@ -6,6 +6,7 @@ use redlock::NodeChange;
 
 use super::abandon;
 use super::replacement::Replacement;
+use super::server;
 use super::steps::Position;
 use crate::exit::CliError;
 use crate::parse::Lenient;
@@ -14,7 +15,10 @@ use crate::source::Source;
 /// Add a server
 #[derive(Debug, clap::Args)]
 pub(super) struct Add {
-    /// The server; its user and password default to those of the first node
+    /// The server, or @FILE for a file with its URL
+    ///
+    /// A Redis gets the user and password of the first node. A URL with another password must be in
+    /// a file, because other users can read the command line.
     #[arg(value_name = "URL")]
     new: String,
     #[command(flatten)]
@@ -24,7 +28,7 @@ pub(super) struct Add {
 /// Remove a server, which may be dead
 #[derive(Debug, clap::Args)]
 pub(super) struct Remove {
-    /// The server, as a URL or host:port
+    /// The server, as a URL, host:port or @FILE
     #[arg(value_name = "URL")]
     old: String,
     #[command(flatten)]
@@ -34,10 +38,10 @@ pub(super) struct Remove {
 /// Replace a server, which may be dead, with another one
 #[derive(Debug, clap::Args)]
 pub(super) struct Replace {
-    /// The server to remove, as a URL or host:port
+    /// The server to remove, as a URL, host:port or @FILE
     #[arg(value_name = "OLD")]
     old: String,
-    /// The server to add
+    /// The server to add, as for `redlock nodes add`
     #[arg(value_name = "NEW")]
     new: String,
     #[command(flatten)]
@@ -70,20 +74,24 @@ struct Options {
 
 impl Add {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        self.options.run(NodeChange::Add(self.new.clone())).await
+        self.options.run(NodeChange::Add(server::url("URL", &self.new)?)).await
     }
 }
 
 impl Remove {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
-        self.options.run(NodeChange::Remove(self.old.clone())).await
+        self.options.run(NodeChange::Remove(server::url("URL", &self.old)?)).await
     }
 }
 
 impl Replace {
     pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
         let Options { source, yes, gone, step, abandon } = &self.options;
-        let replacement = Replacement::new(source.builder()?, &self.old, &self.new, gone).await?;
+        let old = server::url("OLD", &self.old)?;
+        let new = server::url("NEW", &self.new)?;
+        server::refuse_logins(gone)?;
+
+        let replacement = Replacement::new(source.builder()?, &old, &new, gone).await?;
         if *abandon {
             return abandon::run(&replacement.unfinished_half().await, *yes).await;
         }
@@ -96,6 +104,7 @@ impl Options {
         if self.step.is_some_and(|step| step > 2) {
             return Err(CliError::Usage("add and remove have only --step 1 and --step 2".to_owned()));
         }
+        server::refuse_logins(&self.gone)?;
 
         let mut change = self.source.builder()?.change_nodes(change).await?;
         for address in &self.gone {

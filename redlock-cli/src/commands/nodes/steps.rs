@@ -204,8 +204,8 @@ async fn copy_periods(change: &NodeSetChange) {
         Ok(jobs) => output::line(format_args!("Its nodes now have the records of {jobs} --once-per jobs.")),
         Err(error) => output::line(format_args!(
             "Not all --once-per records could be copied: {error}. If you use --once-per with any prefix on \
-             these nodes, start each job once with node set {} before you stop or remove a server. Even a \
-             skipped run copies its record.",
+             these nodes, correct that, and run `redlock wait` with node set {} before you stop or remove a \
+             server.",
             change.number()
         )),
     }

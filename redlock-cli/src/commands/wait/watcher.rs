@@ -31,6 +31,10 @@ impl Watcher {
         Self { builder, reads_max_ttl, client: None, max_ttl: Duration::ZERO, has_same_server: false }
     }
 
+    pub(super) fn client(&self) -> Option<&Locks> {
+        self.client.as_ref()
+    }
+
     /// The longest TTL of the latest client. Zero if none has started.
     pub(super) fn max_ttl(&self) -> Duration {
         self.max_ttl

@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::RedisFleet;
 
-use crate::support::{at, client, configured, finish, fleet, listed, on};
+use crate::support::{at, client, configured, finish, fleet, hidden, listed, on};
 
 #[test]
 fn larger_quorum_is_named_and_the_advice_works() {
@@ -30,7 +30,8 @@ fn change_of_nodes_does_not_lock_the_service_out() {
     let service = client(members).quorum(3);
     drop(service.clone().init_blocking().unwrap());
 
-    for change in [&["add", spare][..], &["remove", &urls[0]], &["replace", &urls[0], spare]] {
+    let (old, new) = (hidden(&urls[0]), hidden(spare));
+    for change in [&["add", &new][..], &["remove", &old], &["replace", &old, &new]] {
         finish(at(members, &[&["nodes"], change, &["--yes"]].concat())).reports("more than a majority");
     }
 
@@ -59,7 +60,7 @@ fn added_node_needs_the_stated_quorum_removed() {
     drop(client(members).init_blocking().unwrap());
     let job = ["run", "-w", "20", "job", "true"];
 
-    finish(configured(members, "quorum = 2", &["nodes", "add", &urls[3], "--yes"]))
+    finish(configured(members, "quorum = 2", &["nodes", "add", &hidden(&urls[3]), "--yes"]))
         .exits(75)
         .prints("If a configuration sets `quorum`, remove that key");
 

@@ -21,10 +21,6 @@ fn admin(url: String, number: u64) -> LocksBuilder {
     crate::support::client(&[url]).ttl(SHORT_TTL).max_ttl(SHORT_TTL).node_set(number)
 }
 
-fn allow_scan(server: &RedisServer) {
-    server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
-}
-
 fn records(server: &RedisServer) -> Vec<String> {
     server.keys().unwrap().into_iter().filter(|key| key.starts_with("#redlock:aux:period:")).collect()
 }
@@ -32,7 +28,6 @@ fn records(server: &RedisServer) -> Vec<String> {
 #[test]
 fn periods_of_all_prefixes_are_copied() {
     let fleet = start(1, 1);
-    fleet.iter().for_each(allow_scan);
     let (long_prefix, long_name) = ("p".repeat(64), "n".repeat(512));
     let jobs = [
         ("redlock", "job"),
@@ -64,7 +59,6 @@ fn periods_of_all_prefixes_are_copied() {
 #[test]
 fn period_is_given_back_during_a_change() {
     let fleet = start(1, 1);
-    fleet.iter().for_each(allow_scan);
     let old = client(&fleet, 0..1, 0).build_blocking().unwrap();
     let [early, late] =
         ["early", "late"].map(|name| old.lock(name).once_per(Duration::from_secs(3_600)).acquire().unwrap());
@@ -81,7 +75,7 @@ fn period_is_given_back_during_a_change() {
 #[test]
 fn unlisted_old_node_is_named() {
     let fleet = start(1, 1);
-    allow_scan(fleet.server(1));
+    set_scan([fleet.server(0)], false);
     let add = ["add", &fleet.server(1).url(), "--yes"];
     let refusal = format!("({}", fleet.server(0).address());
     for code in [75, 0] {
@@ -92,7 +86,6 @@ fn unlisted_old_node_is_named() {
 #[test]
 fn damaged_record_is_named_and_stops_no_other() {
     let fleet = start(1, 1);
-    fleet.iter().for_each(allow_scan);
     assert!(runs(admin(fleet.server(0).admin_url(), 0), "shop", "job"));
     for number in 0..100 {
         fleet.server(0).command(&["SET", &format!("#redlock:aux:period:{{a:{number}}}"), "x"]).unwrap();
@@ -105,7 +98,6 @@ fn damaged_record_is_named_and_stops_no_other() {
 #[test]
 fn last_copy_is_saved_before_its_node_may_be_stopped() {
     let fleet = start(3, 1);
-    fleet.iter().for_each(allow_scan);
     assert!(runs(client(&fleet, 0..3, 0), "redlock", "job"));
     let key = "#redlock:aux:period:{redlock:job}";
     eventually("all nodes have the record", || (0..3).all(|node| records(fleet.server(node)) == [key]));
@@ -119,7 +111,6 @@ fn last_copy_is_saved_before_its_node_may_be_stopped() {
 #[test]
 fn dead_node_of_two_causes_no_warning() {
     let fleet = start(2, 0);
-    fleet.iter().for_each(allow_scan);
     assert!(runs(client(&fleet, 0..2, 0), "redlock", "job"));
     fleet.server(1).kill();
     let remove = ["remove", &fleet.server(1).address(), "--yes"];
@@ -132,7 +123,6 @@ fn dead_node_of_two_causes_no_warning() {
 #[ignore = "second tier: needs much CPU time"]
 fn memcached_receives_other_prefixes_and_cannot_list() {
     let (fleet, memcached) = (start(1, 0), MemcachedServer::start().unwrap());
-    allow_scan(fleet.server(0));
     assert!(runs(admin(fleet.server(0).admin_url(), 0), "billing", "a job"));
 
     let add = ["add", &memcached.url(), "--yes"];
@@ -140,7 +130,11 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
 
     let change = |nodes: &[String], number: &str, words: &[&str]| {
-        finish(quick(nodes, &["nodes"]).args(words).args(["--yes", "--node-set", number]))
+        finish(quick(nodes, &["nodes"]).args(words.iter().map(|word| hidden(word))).args([
+            "--yes",
+            "--node-set",
+            number,
+        ]))
     };
     let both = [fleet.server(0).url(), memcached.url()];
     for code in [75, 0] {

@@ -35,7 +35,6 @@ fn a_writer_waits_for_readers_and_holds_back_new_ones() {
 #[test]
 fn status_and_list_show_each_reader() {
     let fleet = fleet(1);
-    fleet.server(0).command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
     let _readers = readers(&fleet, "30");
     for (command, each) in [(&["status", "catalog"][..], " (sh): for "), (&["list"], " reader ")] {
         let text = finish(on(&fleet, command)).exits(0);

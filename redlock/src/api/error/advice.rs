@@ -69,9 +69,10 @@ impl AcquireError {
             Self::Unavailable { .. } | Self::Overloaded { .. } => "locks are not available at the moment",
             Self::NotDue(_) => "the job is not due yet",
             Self::LostBeforeStart { .. } => "the lock was lost before the job could start",
-            Self::InvalidPeriod { .. } | Self::PeriodNotExclusive | Self::PeriodUnsupported { .. } => {
-                "the lock's period cannot be used"
-            }
+            Self::InvalidPeriod { .. }
+            | Self::PeriodNotExclusive
+            | Self::PeriodUnsupported { .. }
+            | Self::CannotListPeriods { .. } => "the lock's period cannot be used",
             Self::InvalidName(_) => "the lock's name cannot be used",
             Self::DuplicateName { .. } => "the same lock was asked for twice",
             Self::InvalidTtl(_) | Self::TtlAboveMax { .. } => "the lock's TTL cannot be used",

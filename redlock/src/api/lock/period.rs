@@ -132,6 +132,7 @@ impl Lock {
             PeriodFailure::NoQuorum(NoQuorum { name, attempts, nodes }) => {
                 AcquireError::unavailable(name, self.since(started), attempts, nodes)
             }
+            PeriodFailure::CannotList(nodes) => AcquireError::CannotListPeriods { nodes },
             PeriodFailure::Lost(name, reason) => AcquireError::LostBeforeStart { name, reason },
             PeriodFailure::ShutDown => AcquireError::ShutDown,
         }

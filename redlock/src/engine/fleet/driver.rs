@@ -1,6 +1,6 @@
 //! The nodes of one `Locks`, and the state that all requests to them share.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -57,6 +57,8 @@ pub(crate) struct Driver {
     pub(crate) meters: Meters,
     pub(crate) lock_log: LockLog,
     pub(crate) conflicts: ConflictLog,
+    /// Whether enough nodes have been found to list their period records.
+    pub(crate) lists_periods: AtomicBool,
     /// The number of leases that are being released and may still have keys on a node.
     unsettled: AtomicUsize,
     /// Notifies when `unsettled` reaches zero.
@@ -99,6 +101,7 @@ impl Driver {
             meters,
             lock_log: LockLog::default(),
             conflicts: ConflictLog::default(),
+            lists_periods: AtomicBool::new(false),
             unsettled: AtomicUsize::new(0),
             all_settled: Notify::new(),
         })

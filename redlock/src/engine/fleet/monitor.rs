@@ -55,21 +55,26 @@ impl<'a> NodeMonitor<'a> {
         Some(Self { driver, restart_guard: driver.restart_guard.as_ref()? })
     }
 
-    /// Monitors the nodes in the background, if the restart guard is on.
-    pub(crate) fn start(driver: &Arc<Driver>) {
+    /// Monitors the nodes in the background, if the restart guard is on. Calls `after_inspection`
+    /// after each inspection.
+    pub(crate) fn start(
+        driver: &Arc<Driver>,
+        after_inspection: impl Fn(&Arc<Driver>) + Send + Sync + 'static,
+    ) {
         let monitored = Arc::clone(driver);
         driver.spawn_service(async move {
             if let Some(monitor) = NodeMonitor::of(&monitored) {
-                monitor.run().await;
+                monitor.run(|| after_inspection(&monitored)).await;
             }
         });
     }
 
     /// Inspects the nodes repeatedly, until the client is dropped.
-    async fn run(&self) {
+    async fn run(&self, after_inspection: impl Fn()) {
         let env = &self.driver.env;
         loop {
             let has_problem = self.inspect().await;
+            after_inspection();
 
             let pause = self.next_pause(has_problem);
             let timer = env.sleep_until(env.now().saturating_add(pause));

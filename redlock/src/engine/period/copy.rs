@@ -1,4 +1,5 @@
-//! Copies all records to the nodes that lack them, during a change of the node set.
+//! Copies all records to the nodes that lack them, after a restart or during a change of the node
+//! set.
 //!
 //! This does not need a lock: a node keeps the record with the greatest version, so a copy cannot
 //! undo a later write.
@@ -13,7 +14,7 @@ use futures::future::join_all;
 use super::query::{MAX_CONCURRENT_READS, names_on};
 use super::{PeriodError, Register};
 use crate::engine::fleet::Driver;
-use crate::id::LockName;
+use crate::id::{LockName, MemoryStatus};
 use crate::node::{NodeError, PeriodScope};
 use crate::protocol::Quorum;
 
@@ -30,18 +31,20 @@ pub(crate) async fn copy_all(
 ) -> Result<usize, PeriodError> {
     let copier = Copier { driver, before, required, timeout };
 
-    // First copy the records under this client's key prefix. They are addressed by lock name rather
-    // than by full key, because the prefix may differ from node to node.
-    let own = copier.copy_scope(PeriodScope::OwnPrefix, &is_old).await;
-    // Only tests turn this safeguard off.
-    if !driver.protections.copy_all_periods() {
-        return own;
+    // A node without a marker may ignore the scope, and would mix up names and full keys. Only tests
+    // turn the safeguard off.
+    let knows_scopes = !driver.statuses().contains(&MemoryStatus::Unguarded);
+    if !knows_scopes || !driver.protections.copy_all_periods() {
+        return copier.copy_own(&is_old).await;
     }
 
-    // Then copy the records under all prefixes, even if the first pass failed. Return only this
-    // pass's count, because it includes our own records.
-    let all = copier.copy_scope(PeriodScope::AllPrefixes, &is_old).await;
-    own.and(all)
+    // A list scans every key of a Redis, so a second one is only worthwhile if there are records.
+    let all = copier.list(PeriodScope::AllPrefixes, &is_old).await;
+    let own = if all.names.is_empty() { Ok(0) } else { copier.copy_own(&is_old).await };
+
+    // Copy the records under all prefixes even if our own have failed. Return only this count,
+    // because it includes them.
+    own.and(copier.copy_listed(PeriodScope::AllPrefixes, all).await)
 }
 
 /// The parameters of [`copy_all`].
@@ -67,14 +70,16 @@ struct Listing {
 }
 
 impl Copier<'_> {
-    /// Copies every record that the nodes list in `scope`. Copies as much as possible first, and
-    /// then fails if a record or a required node may have been missed.
-    async fn copy_scope(
-        &self,
-        scope: PeriodScope,
-        is_old: &impl Fn(usize) -> bool,
-    ) -> Result<usize, PeriodError> {
-        let listing = self.list(scope, is_old).await;
+    /// Copies the records under this client's key prefix. They are addressed by lock name rather
+    /// than by full key, because the prefix may differ from node to node.
+    async fn copy_own(&self, is_old: &impl Fn(usize) -> bool) -> Result<usize, PeriodError> {
+        let listing = self.list(PeriodScope::OwnPrefix, is_old).await;
+        self.copy_listed(PeriodScope::OwnPrefix, listing).await
+    }
+
+    /// Copies every record that the nodes have listed in `scope`. Copies as much as possible first,
+    /// and then fails if a record or a required node may have been missed.
+    async fn copy_listed(&self, scope: PeriodScope, listing: Listing) -> Result<usize, PeriodError> {
         let has_records = !listing.names.is_empty();
         let copied = self.copy_each(scope, listing.names, &listing.responsive).await;
 

@@ -50,6 +50,14 @@ pub enum PeriodError {
         /// The nodes that failed, with the reasons.
         nodes: Vec<NodeError>,
     },
+    /// The records were not [copied](crate::Locks::copy_periods), because too few nodes can list
+    /// them. [`once_per`](crate::Lock::once_per) is refused for the same reason.
+    #[error("the period records cannot be listed ({})", in_one_line(nodes))]
+    #[non_exhaustive]
+    CannotList {
+        /// The nodes that have refused, with the reasons.
+        nodes: Vec<NodeError>,
+    },
     /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may
     /// or may not have ended.
     #[error(

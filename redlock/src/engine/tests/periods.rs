@@ -118,6 +118,86 @@ fn list_of_periods_needs_a_quorum_of_confirmed_markers() {
     assert_fails(&fleet.run(fleet.locks.periods()), "node0: its marker has changed");
 }
 
+/// Restarts a node, and lets this client's monitor admit it.
+fn readmit(fleet: &Fleet, node: usize) {
+    fleet.stores[node].crash_losing_memory();
+    let is_admitted = || fleet.stores[node].memory_status().may_grant();
+    for _ in 0..100 {
+        fleet.inspect();
+        if is_admitted() {
+            return;
+        }
+        fleet.time.advance(SECOND);
+    }
+    panic!("the node is still in quarantine");
+}
+
+#[test]
+fn only_the_client_that_admits_a_node_copies_records() {
+    let fleet = Fleet::new(3);
+    (0..3).for_each(|store| store_period(&fleet, store));
+    let clients: Vec<_> = (0..50).map(|_| fleet.run(fleet.builder(0..3).build()).unwrap()).collect();
+    fleet.forget_requests();
+
+    fleet.stores[1].crash_losing_memory();
+    fleet.time.advance(MAX_TTL * 2);
+    assert!(has_record(&fleet, 1));
+    assert_eq!(fleet.count(0, Call::List), 2, "one list of all prefixes, and one of its own");
+    drop(clients);
+}
+
+#[test]
+fn nodes_that_start_together_are_not_listed() {
+    let fleet = Fleet::new(1);
+    let locks = fleet.run(fleet.builder(1..4).build()).unwrap();
+    let _guard = fleet.run(locks.lock(NAME).wait_at_most(MAX_TTL * 3).acquire()).unwrap();
+
+    assert_eq!(fleet.count(1, Call::List), 0);
+}
+
+#[test]
+fn shutdown_waits_for_the_copy_within_its_limit() {
+    for (limit, is_copied) in [(SECOND * 5, true), (MOMENT, false)] {
+        let fleet = Fleet::new(3);
+        store_period(&fleet, 0);
+        fleet.delay(0..3, Call::List, SECOND);
+        readmit(&fleet, 1);
+        fleet.locks.client.refills.start_due(fleet.driver());
+
+        let report = fleet.run(fleet.locks.shutdown(limit));
+        assert_eq!((has_record(&fleet, 1), report.unsettled), (is_copied, 0));
+    }
+}
+
+#[test]
+fn lists_are_checked_once_and_cost_a_start_no_time() {
+    let fleet = Fleet::new(3);
+    fleet.delay(0..3, Call::List, SECOND);
+    let started = fleet.time.now();
+
+    for name in ["first", "second"] {
+        let _guard = fleet.run(fleet.locks.lock(name).once_per(DAY).acquire()).unwrap();
+    }
+    assert!(fleet.time.now().saturating_since(started) < MOMENT);
+    assert_eq!(fleet.count(0, Call::List), 1);
+}
+
+#[test]
+fn start_is_refused_only_if_the_nodes_will_never_list() {
+    for (kind, is_refused) in [(NodeErrorKind::Unsupported, true), (NodeErrorKind::Unreachable, false)] {
+        let fleet = Fleet::new(3);
+        for node in 0..2 {
+            fleet.server(node).failures.insert(Call::List, kind);
+        }
+
+        let result = fleet.run(daily(&fleet).acquire());
+        assert_eq!(matches!(result, Err(AcquireError::CannotListPeriods { .. })), is_refused, "{result:?}");
+        assert_eq!(has_record(&fleet, 2), !is_refused);
+        let copied = fleet.run(fleet.locks.copy_periods());
+        assert_eq!(matches!(copied, Err(PeriodError::CannotList { .. })), is_refused, "{copied:?}");
+    }
+}
+
 /// Copies the records of three nodes for a change that adds a fourth.
 fn copy_to_added(fleet: &Fleet) -> Result<usize, PeriodError> {
     let change = fleet.builder(0..4).node_set(1).change_nodes(NodeChange::Add("node3".to_owned()));

@@ -20,6 +20,14 @@ pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, protections: &Protections)
     nodes >= needed
 }
 
+/// Whether several nodes can give a record back to one that has lost it, if `unlisted` of them do
+/// not list their records. The others must overlap every quorum, and include one that has not
+/// restarted.
+pub(crate) fn can_be_refilled(unlisted: usize, quorum: Quorum) -> bool {
+    let listing = quorum.nodes().saturating_sub(unlisted);
+    quorum.blocked_by(listing) && listing >= 2
+}
+
 /// The nodes that a read waits for: all, because the slowest may be the only one that still has the
 /// record.
 pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<usize> {
@@ -173,6 +181,15 @@ pub(crate) fn is_outranked(start: &PeriodRecord, stored: &PeriodRecord) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refill_needs_two_lists_and_one_from_every_quorum() {
+        for (nodes, max_unlisted) in [(2, 0), (3, 1), (4, 2), (5, 2)] {
+            let quorum = Quorum::majority(nodes).unwrap();
+            assert!(can_be_refilled(max_unlisted, quorum), "{nodes}");
+            assert!(!can_be_refilled(max_unlisted + 1, quorum), "{nodes}");
+        }
+    }
 
     fn start(seen: Option<&PeriodRecord>, token: u64, now: u64, micros: u64) -> PeriodRecord {
         let (replies, quorum) = (vec![(0, seen.cloned())], Quorum::majority(1).unwrap());

@@ -6,11 +6,11 @@ use std::io;
 
 pub(super) const NAME: &str = "locker";
 
-/// The default permissions of this user.
+/// The default permissions of this user. Periodic jobs on several servers need `+scan`.
 #[cfg(feature = "redis")]
 pub(super) fn documented_permissions(trust_aof: bool) -> Option<String> {
     let config = crate::backend::redis::RedisConfig::new("localhost");
-    Some(config.restart_guard(true).trust_aof(trust_aof).acl_rule())
+    Some(config.restart_guard(true).trust_aof(trust_aof).acl_rule() + " +scan")
 }
 
 /// Without the Redis backend there is no such user.

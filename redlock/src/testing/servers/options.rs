@@ -105,7 +105,8 @@ impl RedisOptions {
 
     /// Sets the permissions of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By
     /// default they are those that a node with the restart guard needs in database 0 with the
-    /// default prefix. `RedisConfig::acl_rule` returns the permissions for other configurations.
+    /// default prefix, and `+scan`. `RedisConfig::acl_rule` returns the permissions for other
+    /// configurations.
     #[must_use]
     pub fn rights(mut self, rule: impl Into<String>) -> Self {
         self.permissions = Some(rule.into());

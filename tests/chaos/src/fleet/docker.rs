@@ -282,7 +282,7 @@ fn new_plan(docker: &Docker, prefix: &str) -> Result<Plan, String> {
         image: call_engine(image::find_or_build(docker.clone()))?,
         admin: new_password()?,
         locker: new_password()?,
-        rights: RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule(),
+        rights: super::process::rights(prefix),
         // A unique label, which is not secret.
         fleet: new_password()?,
     })

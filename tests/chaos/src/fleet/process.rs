@@ -284,11 +284,15 @@ fn start_lagging(server: &RedisServer) -> Result<RedisServer, ServerError> {
     Ok(replica)
 }
 
+/// The permissions of the clients' user. Periodic jobs need `+scan`.
+pub(super) fn rights(prefix: &str) -> String {
+    RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule() + " +scan"
+}
+
 pub(super) fn options(prefix: &str) -> RedisOptions {
-    let rights = RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule();
     RedisServer::options()
         .persistent()
-        .rights(rights)
+        .rights(rights(prefix))
         // With `everysec`, Redis buffers acknowledged writes during a sync, and a kill would lose
         // them.
         .arg("--appendfsync", "no")

@@ -286,9 +286,6 @@ fn query_during_change(fixture: &Fixture) -> Result {
 fn period_of_other_prefix(fixture: &Fixture) -> Result {
     let key = "#redlock:aux:period:{billing:monthly}";
     init_node_set(fixture, &[0])?;
-    for node in 0..2 {
-        fixture.command(node, &["ACL", "SETUSER", "locker", "+scan"])?;
-    }
 
     // The renamed record looks like that of a program with another prefix.
     let locks = build_client(fixture.builder_of(0, &[0], 0)?)?;

@@ -9,11 +9,13 @@ use crate::backend::common::failure::Failure;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::server_info::is_at_least;
 use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
-use crate::node::{NamePage, NodeErrorKind, NodeFuture, PeriodScope};
+use crate::node::{Cause, NamePage, NodeErrorKind, NodeFuture, PeriodScope};
 
 /// The number of keys per `SCAN` step. The server is blocked for the duration of each step.
 const SCAN_COUNT: i64 = 1_000;
@@ -30,8 +32,25 @@ pub(crate) enum Listed {
 pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<NamePage> {
     Box::pin(async move {
         let session = node.session()?;
+
+        // Periods are listed without an operator's request, so keep a refusal out of the `ACL LOG`.
+        if matches!(listed, Listed::Periods(_)) && is_scan_denied(&node, &session).await {
+            let failure = Failure::new(NodeErrorKind::Denied, "the user may not run SCAN");
+            return Err(
+                with_scan_hint(failure.with_cause(Cause::NoPermission), listed).to_error(&node.address)
+            );
+        }
         page(node, session, listed, Value::from("0")).await
     })
+}
+
+/// Whether the ACL certainly forbids `SCAN`. Only Redis 7 and later can tell without trying it.
+async fn is_scan_denied(node: &RedisNode, session: &Session) -> bool {
+    if acl::is_expected("+scan", &node.state.config) || !is_at_least(&session.server.compatible, (7, 0)) {
+        return false;
+    }
+
+    preflight::is_denied(&node.state, session, vec!["SCAN".into(), "0".into()]).await
 }
 
 /// Fetches the page at `cursor`. All pages use the same session, because a cursor is only valid in

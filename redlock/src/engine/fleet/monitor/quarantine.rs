@@ -45,9 +45,7 @@ impl NodeMonitor<'_> {
             requests.retain(|&(node, _)| self.current_status(node) == seen[node].status);
         }
 
-        for error in self.driver.mark(requests, timeout).await {
-            events::marker_not_changed(&error);
-        }
+        self.write_marks(requests, seen, timeout).await;
 
         // Do not count `Confirm` as a problem. Such a node already grants locks, and only waits for
         // its final floor. A clock that is far ahead waits for an operator, which can take days.
@@ -56,6 +54,28 @@ impl NodeMonitor<'_> {
             Action::Wait => !far_ahead.contains(node),
             Action::Quarantine(_) | Action::Join(_) | Action::Foreign(_) => true,
         })
+    }
+
+    /// Changes the markers, and records the nodes that this client has thereby readmitted. A node
+    /// refuses all but the first of several clients that try this.
+    async fn write_marks(
+        &self,
+        requests: Vec<(usize, MarkRequest)>,
+        seen: &[ObservedNode],
+        timeout: Duration,
+    ) {
+        let mut readmitted = Vec::new();
+        for (node, request) in &requests {
+            if is_readmission(*node, request.mark, seen) {
+                readmitted.push(*node);
+            }
+        }
+
+        for error in self.driver.mark(requests, timeout).await {
+            events::marker_not_changed(&error);
+            readmitted.retain(|&node| self.driver.addresses[node] != error.node);
+        }
+        self.restart_guard.state().readmitted.append(&mut readmitted);
     }
 
     /// Logs the state of each node, and returns the changes of markers that are due.
@@ -207,6 +227,13 @@ impl NodeMonitor<'_> {
             }
         }
     }
+}
+
+/// Whether `mark` ends a node's quarantine while another node is admitted already. Nodes that start
+/// together have nothing to copy from each other.
+fn is_readmission(node: usize, mark: Mark, seen: &[ObservedNode]) -> bool {
+    let is_admission = matches!(mark, Mark::Admit { .. } | Mark::AdmitProvisionally { .. });
+    is_admission && !seen[node].status.may_grant() && seen.iter().any(|other| other.status.may_grant())
 }
 
 /// The state of a node for the log. `None` if it is unknown, or has neither a marker nor an

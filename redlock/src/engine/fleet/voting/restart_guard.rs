@@ -56,6 +56,8 @@ pub(crate) struct State {
     total_loss: Option<LostReason>,
     pub(crate) nodes: Vec<NodeRecord>,
     pub(crate) short_quarantines: ShortQuarantines,
+    /// The nodes that this client has admitted, and that still need a copy of the period records.
+    pub(crate) readmitted: Vec<usize>,
 }
 
 /// The known state of a node, apart from its clock and its verdict.
@@ -104,6 +106,7 @@ impl RestartGuardState {
             total_loss: None,
             nodes: vec![NodeRecord::default(); quorum.nodes()],
             short_quarantines: ShortQuarantines::default(),
+            readmitted: Vec::new(),
         };
         Self {
             rules,

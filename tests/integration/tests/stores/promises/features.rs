@@ -90,6 +90,11 @@ pub(super) fn election_has_one_leader(fixture: &Fixture, name: &str) {
 pub(super) fn job_starts_once_per_period(fixture: &Fixture, name: &str) {
     let job = fixture.client().lock(name).once_per(PERIOD);
     let rival = fixture.client().lock(name).once_per(PERIOD);
+    if !fixture.store.features.lists && fixture.client().as_async().nodes().len() > 1 {
+        assert!(matches!(job.acquire(), Err(AcquireError::CannotListPeriods { .. })));
+        return;
+    }
+
     let requested = Instant::now();
     job.acquire().unwrap().finish();
     let started = Instant::now();

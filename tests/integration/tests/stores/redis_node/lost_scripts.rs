@@ -72,8 +72,7 @@ fn single_attempt_without_the_restart_guard_waits_for_the_reload() {
 }
 
 fn no_call_notices_a_flush(redis: RedisKind) {
-    let rights = format!("{} +scan", RedisConfig::new("h").restart_guard(true).acl_rule());
-    let fleet = RedisFleet::start_with(3, &redis.options().rights(rights)).unwrap();
+    let fleet = RedisFleet::start_with(3, &redis.options()).unwrap();
     let builder = patient().nodes(fleet.urls()).max_ttl(LONG).ttl(millis(30_000));
     let locks = block_on(builder.init()).unwrap();
     macro_rules! after_flush {
