@@ -74,7 +74,7 @@ pub(crate) struct Source {
     /// Use a Redis address as the endpoint of a whole Cluster, which can lose locks in a failover
     #[arg(long)]
     cluster: bool,
-    /// Accept a Redis that evicts keys, and so can lose locks when its memory is full
+    /// Accept a Redis or memcached that evicts keys, and so can lose locks when its memory is full
     #[arg(long)]
     allow_eviction: bool,
     /// Let a Redis with `appendfsync always` grant locks immediately after a restart (trustAof)

@@ -468,7 +468,8 @@ impl LocksBuilder {
         self
     }
 
-    /// Accepts a Redis whose `maxmemory-policy` evicts keys (`allowEviction`, off by default).
+    /// Takes new locks from a Redis whose `maxmemory-policy` evicts keys, and from a memcached that
+    /// has evicted items (`allowEviction`, off by default).
     ///
     /// When its memory is full, such a server can evict a held lock and grant it to a second
     /// holder. [Preflight](crate::preflight) then reports a warning instead of an error.

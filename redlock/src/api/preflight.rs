@@ -13,8 +13,11 @@
 //! Some faulty nodes do not make `build` fail, provided that the others form a quorum. These are
 //! replicas, and nodes that refuse writes, have no connections left, do not reply, or refuse the
 //! login or the TLS handshake. They do not vote. A node that connects late votes only after it has
-//! passed the checks, and so does a restarted Redis or memcached. A setting that becomes unsafe
-//! later only causes a warning.
+//! passed the checks, and so does a restarted Redis or memcached.
+//!
+//! A client repeats the checks of Redis and memcached every 15 s. A server that has begun to evict
+//! keys then takes no new locks, until `maxExpiration` after a check finds it corrected. Renewals
+//! and releases go on. Any other setting that becomes unsafe only causes a warning.
 //!
 //! Each finding has a stable [code](Finding::code), such as `single-server`. Compare that instead
 //! of its text, which may change.
@@ -24,6 +27,7 @@
 //!   sentinel, or a server without scripts
 //! * a replica, or a member of a Cluster that is used as a single master
 //! * a policy that evicts keys (only a warning with `maxmemory 0` or `allowEviction`)
+//! * a memcached that has evicted items (only a warning with `allowEviction`)
 //! * no `run_id` or `master_replid` (only a warning for a single node without the restart guard)
 //! * refused writes: full memory, a failing disk, or missing replicas (a warning on early releases
 //!   of Redis 6)

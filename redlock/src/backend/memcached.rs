@@ -8,6 +8,7 @@ mod config;
 mod connection;
 mod counter;
 mod ends;
+mod eviction;
 mod examine;
 mod failure;
 #[cfg(fuzzing)]
@@ -110,14 +111,17 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// |---|---|---|
 /// | restart, crash | all are forgotten | with the restart guard: refuses new locks until `maxExpiration` has passed; holders are given their locks back. Without it, the next caller gets the lock immediately, while the holder still believes that it holds it |
 /// | `flush_all` | all are forgotten | the same as after a restart: the flush also removes the marker or its canary. Start the server with `-F` to forbid flushes |
-/// | eviction | individual locks are forgotten, when the memory is full | **the restart guard cannot detect it**: another owner gets the lock immediately. A holder notices at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs: it then refuses new locks when it is full |
+/// | eviction | individual locks are forgotten, when the memory is full | refuses new locks from the first evicted item until the server restarts, unless [eviction is allowed](MemcachedConfig::allow_eviction). Renewals and releases go on, and a holder notices a missing lock at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs |
 /// | a full server with `-M` | stay | new locks, and renewals, are refused: holders lose them when they end |
 /// | SIGSTOP, a machine that sleeps | stay; those that were due to expire meanwhile do so when it resumes | nothing is needed |
 ///
-/// With one server and no restart guard, each of the first three events can give a lock two holders
-/// at once. Fencing tokens then still protect the resources that check them. The counters are lost
-/// too, but tokens follow the clocks as described above. In a quorum with the restart guard, it is
-/// harmless if one server loses its data.
+/// With one server and no restart guard, a restart or a flush can give a lock two holders at once.
+/// Fencing tokens then still protect the resources that check them. The counters are lost too, but
+/// tokens follow the clocks as described above. In a quorum with the restart guard, it is harmless
+/// if one server loses its data.
+///
+/// On a server without `-M`, each acquire also reads the server's statistics, which are about 2 KB,
+/// in the same round trip. Do not run `stats reset` there, because that hides earlier evictions.
 ///
 /// This node makes some checks that *due* does not. It compares the owner as well as the CAS value,
 /// because a restarted server reuses CAS values. It refuses TTLs above 30 days, which would allow

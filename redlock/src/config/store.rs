@@ -66,7 +66,8 @@ impl Backend {
         match self {
             Self::Redlock => [&["nodes", "db"], ACCESS, REDIS, &["nodeSet", "quorum"]].concat(),
             Self::Redis => [&["addrs"], SENTINEL, &["db"], ACCESS, &["maxRetries"], REDIS].concat(),
-            Self::Memcache | Self::Etcd => [&["addrs"], ACCESS].concat(),
+            Self::Memcache => [&["addrs"], ACCESS, &["allowEviction"]].concat(),
+            Self::Etcd => [&["addrs"], ACCESS].concat(),
             Self::ZooKeeper => [&["addrs"], ACCESS, &["sessionTimeout", "touchDelay"]].concat(),
             Self::File => vec!["directory"],
             Self::Memory => Vec::new(),

@@ -54,7 +54,7 @@ pub(crate) struct Settings {
     pub(crate) restart_guard: bool,
     /// Whether a node that writes every change to disk is trusted to keep its data over a restart.
     pub(crate) trust_aof: bool,
-    /// Whether a Redis that evicts keys is accepted.
+    /// Whether a server that evicts keys may grant new locks.
     pub(crate) allow_eviction: bool,
     /// Whether the address of a Redis is the endpoint of a Cluster.
     pub(crate) cluster: bool,

@@ -72,7 +72,7 @@
 //!   that looks like a cache can fill up without a warning.
 //! * **`memory` on memcached:** the threshold is 72 %, because the server pads items and can be
 //!   full at 80 %. It can still fill up without a warning if its items are very small, or if their
-//!   sizes change.
+//!   sizes change. With `allowEviction`, only a server with `-M` gets this warning.
 //! * **`connections`:** the count includes replicas and other Cluster members. memcached keeps
 //!   about 25 of its `-c` for itself.
 //! * **`clock`:** the permitted offset follows each client's TTL: it is 51 ms for 10 s, and 151 ms

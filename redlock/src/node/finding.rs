@@ -194,6 +194,11 @@ impl Finding {
         self.with_detail(Detail::CannotGrant { kind, reason })
     }
 
+    /// The text and the advice, for the detail of an error that names the node itself.
+    pub(crate) fn to_string_without_node(&self) -> String {
+        Self { node: None, ..self.clone() }.to_string()
+    }
+
     /// The same cause and advice, in other words or with another severity.
     pub(crate) fn reworded(&self, severity: Severity, text: &str) -> Self {
         Self { advice: self.advice.clone(), ..Self::escaped(self.code, severity, text) }

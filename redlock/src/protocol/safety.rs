@@ -65,6 +65,9 @@
 //! | A server at a Cluster's address has no vote if it belongs to another Cluster, or to none | `ReachedMember::recognize` | | `member_is_refused_only_outside_a_cluster_that_still_exists` |
 //! | **replacement** | | | |
 //! | If a store that has no marker loses its data, a client that notices waits for the old locks to expire | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
+//! | **eviction** | | | |
+//! | A server that is found to evict grants no new lock, until it has stopped and every lock from before has ended | `Eviction::after_check`, `Eviction::risk`, `validation::validate_eviction` | | `evicted_locks_end_before_the_next_grant`, `server_that_begins_to_evict_only_renews` |
+//! | A memcached without `-M` grants a new lock only if its counters, read after the write, show no eviction | `eviction::may_have_evicted` | | `only_zero_counters_rule_out_an_eviction` |
 //! | **balancer** | | | |
 //! | A memcached whose connections reach several processes in turn has no vote | `Sightings::record` | `one_store` | `conflict_ends_only_after_many_equal_connections` |
 //! | **aof** | | | |
@@ -130,7 +133,7 @@
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
 //! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
-//! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
+//! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/eviction.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!
@@ -191,6 +194,7 @@ pub(crate) mod balancer;
 pub(crate) mod clocks;
 pub(crate) mod coarse_clock;
 pub(crate) mod ending;
+pub(crate) mod eviction;
 pub(crate) mod failover;
 pub(crate) mod fleet;
 pub(crate) mod lease;

@@ -38,6 +38,10 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let cache = |server: &MemcachedServer| format!("memcached://{}", server.address());
     // A server belongs to one set of nodes.
     let alone = MemcachedServer::start()?;
+    // Only a server without `-M` sends its statistics with each grant.
+    let never_evicts = MemcachedServer::options().arg("-M");
+    let alone_with_m = never_evicts.start()?;
+    let caches_with_m = (0..5).map(|_| never_evicts.start()).collect::<Result<Vec<_>, _>>()?;
     #[allow(unused_mut, reason = "etcd joins them where it is built in")]
     let mut stores = vec![
         ("memory", Vec::new()),
@@ -45,7 +49,9 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
         ("redis, 1", one.admin_urls()),
         ("redis, 5", five.admin_urls()),
         ("memcached, 1", vec![cache(&alone)]),
+        ("memcached -M, 1", vec![cache(&alone_with_m)]),
         ("memcached, 5", caches.iter().map(cache).collect()),
+        ("memcached -M, 5", caches_with_m.iter().map(cache).collect()),
         ("zookeeper, 3 members", vec![format!("zookeeper://{}", zookeeper.addresses().join(","))]),
     ];
     #[cfg(feature = "etcd")]
@@ -58,7 +64,8 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let all = harness::measure_each("stores", entries, &effort.tasks, &blocks)?;
     let section = Section::new("All stores side by side").text(format!(
         "Tasks on a current-thread runtime acquire and release uncontended locks. ZooKeeper runs without fsync here, \
-         so expect it to be slower in production. {}",
+         so expect it to be slower in production. A memcached without `-M` sends its statistics with each grant, \
+         to show that it has evicted nothing. {}",
         extent(&all)
     ));
     let columns = all.iter().flat_map(|measured| {

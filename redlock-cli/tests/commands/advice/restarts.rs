@@ -62,6 +62,23 @@ mod memcached {
     }
 
     #[test]
+    fn server_that_has_evicted_needs_the_advised_option() {
+        let server = MemcachedServer::options().args(["-m", "2"]).start().unwrap();
+        let urls = [server.url()];
+        let items: String =
+            (0..60_000).map(|n| format!("set {n} 0 0 40 noreply\r\n{}\r\n", "x".repeat(40))).collect();
+        server.talk(&format!("{items}mn\r\n"), "MN\r\n").unwrap();
+
+        finish(at(&urls, &["doctor"])).exits(1).prints("has evicted items").prints("--allow-eviction");
+        let refused = finish(at(&urls, &["run", "-n", "job", "true"])).exits(78);
+        refused.reports("has evicted items").reports("--allow-eviction");
+
+        finish(at(&urls, &["init", "--yes", "--allow-eviction"])).exits(0);
+        finish(at(&urls, &["run", "--allow-eviction", "-w", "20", "job", "true"])).exits(0);
+        finish(at(&urls, &["doctor", "--allow-eviction"])).prints("second holder (allowEviction)");
+    }
+
+    #[test]
     fn shards_get_each_finding_once() {
         let servers = ["-M", "-M", "-F"].map(|flag| MemcachedServer::options().arg(flag).start().unwrap());
         let addresses = servers.each_ref().map(MemcachedServer::address);

@@ -328,7 +328,8 @@ impl NodeConfig {
                 if config.is_sharded() && settings.restart_guard {
                     crate::telemetry::events::sharded_unguarded(&config.address());
                 }
-                let config = (**config).clone().restart_guard(settings.restart_guard);
+                let mut config = (**config).clone().restart_guard(settings.restart_guard);
+                config.allow_eviction |= settings.allow_eviction;
                 MemcachedNode::start(config.for_reader(settings.is_read_only), env, protections)?
             }
             #[cfg(feature = "etcd")]

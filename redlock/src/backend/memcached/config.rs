@@ -25,6 +25,7 @@ pub struct MemcachedConfig {
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) restart_guard: bool,
+    pub(crate) allow_eviction: bool,
     /// Whether this is a read-only client, which must not write anything when it connects.
     pub(super) for_reader: bool,
 }
@@ -48,6 +49,7 @@ impl MemcachedConfig {
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             access: Access::default(),
             restart_guard: true,
+            allow_eviction: false,
             for_reader: false,
         }
     }
@@ -135,6 +137,16 @@ impl MemcachedConfig {
         Self { restart_guard: on, ..self }
     }
 
+    /// Lets a server grant new locks although it has evicted items (`allowEviction`, off by
+    /// default). It can then grant a held lock to a second holder.
+    ///
+    /// [`LocksBuilder::allow_eviction`](crate::LocksBuilder::allow_eviction) turns this on for
+    /// every node that the builder starts.
+    #[must_use]
+    pub fn allow_eviction(self, on: bool) -> Self {
+        Self { allow_eviction: on, ..self }
+    }
+
     pub(crate) fn for_reader(self, for_reader: bool) -> Self {
         Self { for_reader, ..self }
     }
@@ -212,6 +224,7 @@ impl fmt::Debug for MemcachedConfig {
             .field("prefix", &self.prefix)
             .field("access", &self.access)
             .field("restart_guard", &self.restart_guard)
+            .field("allow_eviction", &self.allow_eviction)
             .finish()
     }
 }

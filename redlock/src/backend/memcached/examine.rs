@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::codec::{Pipeline, Response};
 use super::config::MemcachedConfig;
 use super::failure::protocol_error;
-use super::keys;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
+use super::{eviction, keys};
 use crate::backend::common::failure::Failure;
 use crate::node::{Code, Effect, Examination, Finding, Forecast, Hazard, Level, is_this_machine};
 
@@ -41,7 +41,7 @@ impl Shard {
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
         examination.expiring = self.dialer.expiring_certificates();
-        examination.forecasts = forecasts(stats, settings);
+        examination.forecasts = forecasts(stats, settings, &self.config);
         if self.config.is_sharded() {
             for forecast in &mut examination.forecasts {
                 forecast.name_server(&self.server.to_string());
@@ -83,7 +83,7 @@ fn findings(
         Code::RestartLosesLocks.warning("a restart loses all locks").with_advice(restart_advice(config)),
     ];
 
-    check_eviction_settings(settings, &mut findings);
+    findings.extend(eviction::findings(stats, settings, config));
     check_data_loss(stats, settings, config.is_guarded(), &mut findings);
     check_connections(stats, settings, &mut findings);
     check_security(settings, host, config.access.tls.is_some(), &mut findings);
@@ -103,38 +103,10 @@ fn restart_advice(config: &MemcachedConfig) -> &'static str {
      client; or start the server again only after maxExpiration"
 }
 
-/// Reports what the server does when its memory is full.
-fn check_eviction_settings(settings: &Stats, findings: &mut Vec<Finding>) {
-    match field(settings, "evictions") {
-        Some("off") => {
-            findings.push(Finding::never_evicts());
-            if field(settings, "slab_reassign") == Some("yes") {
-                findings.push(Code::SlabReassign.note("moves memory between item sizes (slab_reassign yes), and may drop items to do so when it is full").with_advice("start it with -o no_slab_reassign, or give it far more memory than it uses"));
-            }
-        }
-        Some(_) => findings.push(
-            Code::Eviction
-                .warning("evicts items when its memory is full, including locks")
-                .with_advice("start it with -M, which refuses new items instead, and use it only for locks"),
-        ),
-        None => findings.push(Finding::unreadable("evictions", "the server does not report this setting")),
-    }
-}
-
 /// Reports further risks of losing locks: a proxy, a lack of memory, and flushes.
 fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<Finding>) {
     if field(settings, "proxy_enabled") == Some("yes") {
         findings.push(Code::Proxy.warning("is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it").with_advice("connect to those servers directly"));
-    }
-
-    if let Some(evictions) = number(stats, "evictions")
-        && evictions > 0
-    {
-        findings.push(
-            Code::HasEvicted
-                .warning(format!("has evicted data since its start (evictions {evictions})"))
-                .with_advice("give it more memory (-m), and start it with -M"),
-        );
     }
 
     findings.extend(memory_usage(stats, settings).and_then(|forecast| forecast.finding));
@@ -182,12 +154,12 @@ fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Ve
 }
 
 /// Rates how close the server is to refusing locks or clients.
-fn forecasts(stats: &Stats, settings: &Stats) -> Vec<Forecast> {
-    let memory = match field(settings, "evictions") {
-        Some("off") => memory_usage(stats, settings),
-        // A cache that evicts is normally full, and keeps granting locks.
-        _ => Some(Forecast::harmless(Hazard::Memory)),
-    };
+fn forecasts(stats: &Stats, settings: &Stats, config: &MemcachedConfig) -> Vec<Forecast> {
+    // A cache that may evict is normally full, and keeps granting locks.
+    let is_cache = config.allow_eviction && field(settings, "evictions") != Some("off");
+    let memory =
+        if is_cache { Some(Forecast::harmless(Hazard::Memory)) } else { memory_usage(stats, settings) };
+
     memory.into_iter().chain(connection_usage(stats, settings)).collect()
 }
 
@@ -196,8 +168,8 @@ fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
     let limit = number(settings, "maxbytes")?;
 
     // `bytes` omits the padding of items to their size class. By default each class is a quarter
-    // larger than the previous one, so the server can refuse writes at 80 %.
-    let usable = if field(settings, "evictions") == Some("off") { limit / 5 * 4 } else { limit };
+    // larger than the previous one, so the server can be full at 80 %.
+    let usable = limit / 5 * 4;
     let finding = Code::MemoryNearlyFull.warning(format!("its memory is nearly full ({used} of {limit} bytes, not counting the padding of items)")).with_advice("give it more memory (-m), move other data elsewhere, or lower fencingRetention if you use many lock names");
     Some(Forecast::new(Hazard::Memory, Level::of_usage(used, usable), finding))
 }

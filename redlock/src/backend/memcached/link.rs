@@ -14,7 +14,7 @@ use super::connection::{self, Connection, Exchange, Outcome};
 use super::failure::{may_need_tls, of_dial, protocol_error};
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
-use super::{addresses, canary, keys};
+use super::{addresses, canary, eviction, keys};
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::{Stream, gets_reaction};
 use crate::backend::common::failure::Failure;
@@ -231,6 +231,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         process_at_address: incarnation_of((&shard.node, process.pid, process.started)),
         version,
         quirks,
+        checks_evictions: eviction::needs_counters(settings, &shard.config),
         id,
         marker,
     })

@@ -21,7 +21,9 @@ impl Shard {
         let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         let counter_change = fence.map(|fence| CounterChange::Up(fence, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
-        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
+        let checks_evictions = vote.session.checks_evictions;
+        let mut vote =
+            Vote { ttl: ttl.get(), deadline, counter_change, description, checks_evictions, ..vote };
 
         let silence = vote.shard.ttls.validate_silence(ttl, || vote.session.connection.reply_count());
         silence.map_err(|failure| failure.to_error(&vote.shard.node))?;
@@ -48,6 +50,13 @@ impl Shard {
             // The `add` failed because of an item that disappeared before the read.
             Holder::Nobody => return Ok(refused(RefusalReason::Held)),
             Holder::Other(refusal) => return Ok(refusal),
+        }
+
+        if snapshot.has_evicted {
+            // The name may have been free only because the server has evicted its lock. Leave the
+            // key of an earlier request in place, because its grant may have counted.
+            let effect = if added { vote.undo_add(snapshot.main).await? } else { Effect::Unknown };
+            return Err(vote.shard.evicted(effect));
         }
 
         if !added {

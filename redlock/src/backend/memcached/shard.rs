@@ -10,6 +10,7 @@ use super::codec::{Pipeline, Response};
 use super::config::MemcachedConfig;
 use super::connection::{Connection, Exchange, Outcome};
 use super::ends::Ends;
+use super::eviction;
 use super::pending::Pending;
 use super::version::Quirks;
 use crate::backend::common::dial::Dialer;
@@ -63,6 +64,8 @@ pub(super) struct Session {
     pub(super) process_at_address: Incarnation,
     pub(super) version: String,
     pub(super) quirks: Quirks,
+    /// Whether an acquire must check that the server has evicted nothing.
+    pub(super) checks_evictions: bool,
     /// The server's random id. It exists only if the restart guard is used.
     pub(super) id: Option<String>,
     pub(super) marker: Marker,
@@ -182,6 +185,11 @@ impl Shard {
             "the server has no memory left for another item, and eviction is off; give it more memory (-m)"
                 .to_owned();
         NodeError::new(&self.node, NodeErrorKind::ReadOnly, effect, detail)
+    }
+
+    /// The error for a new lock on a server that has evicted items.
+    pub(super) fn evicted(&self, effect: Effect) -> NodeError {
+        NodeError::new(&self.node, NodeErrorKind::Unsupported, effect, eviction::refusal().to_string())
     }
 
     /// The expiry time of a lock with this TTL, in the server's seconds.

@@ -18,10 +18,9 @@ use super::codec::{Item, Pipeline, Response};
 use super::connection::Exchange;
 use super::counter::{self, Counter, CounterChange, Next};
 use super::ends::Write;
-use super::keys;
-use super::link;
 use super::pending::Sent;
 use super::shard::{Marker, Session, Shard};
+use super::{eviction, keys, link};
 use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, millis_up};
 use crate::node::{
@@ -40,6 +39,8 @@ pub(super) struct Snapshot {
     pub(super) counter: Option<Item>,
     /// Whether the marker is the one that the session has validated, or none is required.
     pub(super) is_marked: bool,
+    /// Whether the pipeline asked for the server's counters, and they show an eviction.
+    pub(super) has_evicted: bool,
     /// A time that the server's clock had reached before the read, in seconds.
     min_seconds: u64,
 }
@@ -61,6 +62,8 @@ pub(super) struct Vote {
     pub(super) counter_change: Option<CounterChange>,
     /// The owner's description, which is stored with the counter. `None` keeps the stored one.
     pub(super) description: Option<Description>,
+    /// Whether `add` must also read the server's counters of evictions.
+    pub(super) checks_evictions: bool,
     /// Whether this request has made a write that may have taken effect.
     pub(super) has_written: bool,
 }
@@ -91,6 +94,7 @@ impl Vote {
             deadline: Instant::default(),
             counter_change: None,
             description: None,
+            checks_evictions: false,
             has_written: false,
             shard,
         })
@@ -120,8 +124,8 @@ impl Vote {
         }
     }
 
-    /// Sends `pipeline`, which has at most one command, followed by the reads for a snapshot.
-    /// Returns that command's reply, and the snapshot.
+    /// Sends `pipeline`, followed by the reads for a snapshot. The pipeline has at most one
+    /// command, and may end with `stats`. Returns that command's reply, and the snapshot.
     pub(super) async fn run_and_read(
         &mut self,
         mut pipeline: Pipeline,
@@ -149,8 +153,10 @@ impl Vote {
         let marker = if is_guarded { self.pop_item(replies)? } else { None };
         let counter = if has_counter { self.pop_item(replies)? } else { None };
         let main = self.pop_item(replies)?;
+        let stats = replies.pop_if(|reply| matches!(reply, Response::Stats(_)));
         let reply = replies.pop();
 
+        let has_evicted = matches!(stats, Some(Response::Stats(stats)) if eviction::has_evicted(&stats));
         let is_marked = match (&self.session.marker, marker) {
             (Marker::Unguarded, _) => true,
             (Marker::Marked { stored, .. }, Some(marker)) if !is_canary_lost && marker.value == *stored => {
@@ -165,7 +171,7 @@ impl Vote {
             _ => !self.shard.protections.marker_check(),
         };
 
-        Ok((reply, Snapshot { main, counter, is_marked, min_seconds }))
+        Ok((reply, Snapshot { main, counter, is_marked, has_evicted, min_seconds }))
     }
 
     /// Takes the last reply, which must be that of a read.
@@ -205,7 +211,10 @@ impl Vote {
 
     /// Stores the lock unless somebody has it. Returns whether it was stored.
     pub(super) async fn add(&mut self, end: u64) -> Result<(bool, Snapshot), NodeError> {
-        let pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
+        let mut pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
+        if self.checks_evictions {
+            pipeline = pipeline.stats();
+        }
 
         // The request is recorded before it is sent, in case this future is dropped meanwhile.
         let sent = Sent { connection: self.session.number, process: self.session.process, end };
@@ -494,18 +503,19 @@ impl Vote {
 
     /// Removes a lock that was stored while the server lacked the validated marker.
     pub(super) async fn roll_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
-        let mut effect = Effect::None;
-        if let Some(item) = main
-            && self.is_ours(&item)
-        {
-            let reply = self.delete(item.cas).await?;
-            if !matches!(reply, Response::Deleted | Response::Missing) {
-                // The lock may still be there.
-                effect = Effect::Unknown;
-            }
-        }
-
+        let effect = self.undo_add(main).await?;
         Err(self.shard.unmarked(&self.session, effect))
+    }
+
+    /// Deletes the lock if it is this owner's. Returns the effect that the request is left with.
+    pub(super) async fn undo_add(&mut self, main: Option<Item>) -> Result<Effect, NodeError> {
+        let Some(item) = main.filter(|item| self.is_ours(item)) else { return Ok(Effect::None) };
+
+        match self.delete(item.cas).await? {
+            Response::Deleted | Response::Missing => Ok(Effect::None),
+            // The lock may still be there.
+            _ => Ok(Effect::Unknown),
+        }
     }
 
     /// Deletes the lock's item if it still has this CAS value.

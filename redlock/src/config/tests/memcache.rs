@@ -63,6 +63,14 @@ fn every_key_reaches_its_setting() {
 }
 
 #[test]
+fn eviction_is_allowed_only_by_its_key() {
+    let with = |line: &str| load(&format!("[lock.memcache]\nprefix = 'app'\n{line}")).unwrap().settings;
+
+    assert!(!with("").allow_eviction);
+    assert!(with("allowEviction = true").allow_eviction);
+}
+
+#[test]
 fn errors_name_key_and_line_but_no_secret() {
     for (text, kind, message) in [
         (

@@ -1,8 +1,9 @@
 //! Checks the readiness of the nodes regularly, and reports it in the log and the metrics.
 //!
 //! Votes alone do not show every fault: an idle client does not request any, and a full Redis still
-//! renews locks. A server can also get an unsafe setting, such as eviction, after it was vetted.
-//! The same checks warn of outages that are still ahead, such as an expiring certificate.
+//! renews locks. A server can also get an unsafe setting after it was vetted. If it evicts keys,
+//! these checks stop its new grants. They also warn of outages that are still ahead, such as an
+//! expiring certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use futures::future::join_all;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
-use crate::node::{Detail, MemoryStatus, Node, NodeErrorKind, Severity};
+use crate::node::{MemoryStatus, Node, NodeErrorKind, Severity};
 use crate::telemetry::{NodeFault, NodeStatus, NodeWarnings};
 
 /// The interval between two checks while all nodes can vote.
@@ -95,16 +96,15 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
     status.set(Some(NodeFault::of(error.kind)));
 }
 
-/// Updates the node's "unsafe" flag. A node is unsafe if it still votes, but has a problem that
-/// would keep a new client from starting, such as eviction. The flag is left unchanged if the node
-/// could not be examined.
+/// Updates the node's "unsafe" flag. A node is unsafe if it has passed vetting, but now has a
+/// problem that would keep a new client from starting, such as eviction. The flag is left unchanged
+/// if the node could not be examined.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
-    let mut findings = report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
-    let is_unexamined = findings.clone().any(|found| matches!(found.detail, Detail::Failure(_)));
-    if is_unexamined {
+    if !report.is_examined(node) {
         return;
     }
 
-    let risk = findings.find(|found| found.severity() == Severity::Error && found.error().is_none());
+    let risk =
+        report.of_node(node).find(|found| found.severity() == Severity::Error && found.error().is_none());
     status.set_unsafe(risk);
 }

@@ -6,15 +6,17 @@
 //! | a grant counts only if | evidence | rule |
 //! |---|---|---|
 //! | the server process has safe settings | [`preflight`] examines it, [`checked_processes`] records that | `process` |
+//! | the server has not begun to evict keys since, or the grant is a renewal | [`eviction`] records the later checks | `eviction` |
 //! | its marker shows a member of this fleet | [`verdicts`] probes it, [`restart_guard`] records that | `verdict` |
 //! | its clock is trusted | [`restart_guard`] | `clocks` |
 //! | no other address has counted the same server | [`replies`] | `validate_reply` |
 //!
-//! [`replies`] applies all four to each grant, and [`rejection`] formats the error. [`vetting`]
-//! checks the first two in the background whenever a reply shows a new server. A node in quarantine
-//! refuses new locks by itself.
+//! [`replies`] applies all five to each grant, and [`rejection`] formats the error. [`vetting`]
+//! checks the settings and the marker in the background whenever a reply shows a new server. A node
+//! in quarantine refuses new locks by itself.
 
 pub(super) mod checked_processes;
+mod eviction;
 pub(crate) mod preflight;
 pub(super) mod rejection;
 pub(super) mod replies;

@@ -1,6 +1,7 @@
 use super::fixture::*;
-use crate::BuildError;
 use crate::engine::fleet::CheckState;
+use crate::protocol::safety::eviction::EvictionRisk;
+use crate::{BuildError, Readiness};
 
 fn evicts() -> Finding {
     Code::Eviction.error("evicts locks")
@@ -99,4 +100,92 @@ fn new_process_or_marker_gets_the_keys_at_once() {
     fleet.stores[1].flush();
     fleet.inspect();
     assert!(fleet.key(1).held);
+}
+
+/// Sets what the next examination of a running server finds, and has the client check it.
+fn check_with(fleet: &Fleet, node: usize, findings: &[Finding]) -> Readiness {
+    fleet.server(node).examination.findings = findings.to_vec();
+    fleet.run(fleet.locks.readiness())
+}
+
+#[test]
+fn server_that_begins_to_evict_only_renews() {
+    let fleet = Fleet::new(1);
+    let guard = fleet.acquire();
+
+    let readiness = check_with(&fleet, 0, &[evicts().with_advice("turn that off")]);
+    assert!(readiness.needs_people(), "{readiness}");
+
+    let lock = || fleet.locks.lock("other").retries(0);
+    for refused in [
+        fleet.run(lock().acquire()).map(drop),
+        fleet.run(lock().shared().acquire()).map(drop),
+        fleet.run(fleet.locks.semaphore("pool", 2).retries(0).acquire()).map(drop),
+    ] {
+        let error = refused.unwrap_err();
+        assert!(format!("{error:#}").contains("evicts locks -> turn that off"), "{error:#}");
+    }
+
+    fleet.time.advance(2 * MAX_TTL);
+    assert!(guard.is_valid());
+    fleet.run(guard.release()).unwrap();
+    assert!(!fleet.key(0).held);
+}
+
+#[test]
+fn corrected_server_grants_once_its_evicted_locks_have_ended() {
+    let fleet = Fleet::new(1);
+    check_with(&fleet, 0, &[evicts()]);
+    fleet.time.advance(2 * MAX_TTL);
+
+    // Nobody asks for another check.
+    fleet.server(0).examination.findings.clear();
+    let corrected_at = fleet.time.now();
+    fleet.time.advance(6 * SECOND);
+
+    let _guard = fleet.run(fleet.locks.lock(NAME).wait_at_most(2 * MAX_TTL).acquire()).unwrap();
+    let waited = fleet.time.now().saturating_since(corrected_at);
+    assert!(waited > MAX_TTL && waited < MAX_TTL + 10 * SECOND, "{waited:?}");
+}
+
+#[test]
+fn failed_check_does_not_end_an_eviction() {
+    let fleet = Fleet::new(3);
+    check_with(&fleet, 0, &[evicts()]);
+
+    fleet.fail(0..1, Call::Examine);
+    check_with(&fleet, 0, &[]);
+    fleet.time.advance(2 * MAX_TTL);
+
+    assert_eq!(fleet.vote(0), Err(Rejection::Eviction(EvictionRisk::Current)));
+}
+
+#[test]
+fn restart_does_not_end_the_wait_for_evicted_locks() {
+    let fleet = Fleet::new(3);
+    check_with(&fleet, 0, &[evicts()]);
+
+    fleet.server(0).examination.findings.clear();
+    restart(&fleet, 0);
+
+    assert!(matches!(fleet.vote(0), Err(Rejection::Eviction(EvictionRisk::Recent(_)))));
+}
+
+#[test]
+fn evicting_minority_is_outvoted() {
+    let fleet = Fleet::new(3);
+
+    let readiness = check_with(&fleet, 0, &[evicts()]);
+
+    assert!(readiness.is_ready() && readiness.obstacles.len() == 1, "{readiness}");
+    assert!(fleet.acquire().is_valid());
+}
+
+#[test]
+fn other_findings_cost_a_running_server_no_vote() {
+    let fleet = Fleet::new(3);
+
+    check_with(&fleet, 0, &[Code::Eviction.warning("would evict"), Code::ClusterMember.error("is a member")]);
+
+    assert_eq!(fleet.vote(0), Ok(()));
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::eviction::EvictionRisk;
 use super::restart::ConfigMismatch;
 use crate::id::{Incarnation, MemoryStatus};
 use crate::protections::Protections;
@@ -76,6 +77,8 @@ pub(crate) struct GrantFacts {
     pub(crate) membership: Membership,
     /// Whether the granting process passed the preflight checks.
     pub(crate) is_checked: bool,
+    /// Set if a later check found that the server evicts keys.
+    pub(crate) eviction: Option<EvictionRisk>,
     pub(crate) is_extension: bool,
     /// The node's fencing counter, if the grant has one.
     pub(crate) counter: Option<u64>,
@@ -128,6 +131,8 @@ pub(crate) enum Rejection {
     ClockTooFar(i64),
     /// The process has not passed the preflight checks.
     Unchecked,
+    /// The lock may have been free only because the server had evicted it.
+    Eviction(EvictionRisk),
     /// The client has not yet decided whether the server, with its current marker, is a member.
     Unjudged,
     /// The client's list mixes two fleets. Contains the index of the node that belongs to the other
@@ -251,7 +256,15 @@ fn validate_grant(grant: &GrantFacts, protections: &Protections) -> Result<(), R
         return Err(Rejection::Unchecked);
     }
 
-    Ok(())
+    validate_eviction(grant)
+}
+
+/// Rejects a new lock from a server that may have evicted another holder's key.
+fn validate_eviction(grant: &GrantFacts) -> Result<(), Rejection> {
+    match grant.eviction {
+        Some(risk) if !grant.is_extension => Err(Rejection::Eviction(risk)),
+        _ => Ok(()),
+    }
 }
 
 /// Checks that the node was a member, according to the marker that it had when it granted.

@@ -111,6 +111,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
                 .replace("crate::protocol::safety::addresses::", "")
                 .replace("crate::protocol::safety::announced::", "")
                 .replace("crate::protocol::safety::balancer::", "")
+                .replace("crate::protocol::safety::eviction::", "")
                 .replace("crate::protocol::safety::failover::", "")
                 .replace("crate::protocol::safety::replacement::", "")
                 .replace("crate::protocol::safety::coarse_clock::", "")

@@ -6,6 +6,7 @@
 mod addresses;
 mod counters;
 mod due;
+mod evicting;
 mod full;
 mod link;
 mod memory;

@@ -1,6 +1,7 @@
 //! Preflight on real servers that are set up wrongly, one thing at a time.
 
 mod access;
+mod eviction;
 mod fleet;
 mod settings;
 mod writes;

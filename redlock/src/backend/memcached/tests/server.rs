@@ -26,6 +26,7 @@ pub(super) struct Server {
     pub(super) pid: u64,
     pub(super) lead_seconds: i64,
     pub(super) flushes: u64,
+    pub(super) evictions: u64,
     pub(super) connections: usize,
     /// If set, this reply is sent instead of running the next command. An empty string closes the
     /// connection.
@@ -100,8 +101,13 @@ impl Server {
     /// Reports a process that started at `START_SECONDS / 2`, with a version that needs a canary.
     fn stats(&self) -> String {
         let uptime = self.time().saturating_sub(START_SECONDS / 2);
-        let fields =
-            [("pid", self.pid), ("time", self.time()), ("uptime", uptime), ("cmd_flush", self.flushes)];
+        let fields = [
+            ("pid", self.pid),
+            ("time", self.time()),
+            ("uptime", uptime),
+            ("cmd_flush", self.flushes),
+            ("evictions", self.evictions),
+        ];
         fields.map(|(name, value)| format!("STAT {name} {value}\r\n")).concat() + "STAT version 1.6.30\r\nEND"
     }
 }

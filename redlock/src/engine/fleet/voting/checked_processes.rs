@@ -2,13 +2,15 @@
 //! `engine::fleet::voting::vetting` runs the checks.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
 use crate::env::lock;
-use crate::id::Incarnation;
-use crate::node::{Identity, NodeError};
+use crate::id::{Incarnation, Instant};
+use crate::node::{Finding, Identity, NodeError};
 use crate::protections::Protections;
+use crate::protocol::safety::eviction::Eviction;
 use crate::protocol::safety::process::{Processes, is_checked};
 
 /// A server's identity, as reported by a probe.
@@ -47,6 +49,11 @@ struct Record {
     /// The server that the latest checks have refused.
     refused: Option<Probed>,
     state: CheckState,
+    /// The result of the checks since a server passed. It outlasts that server, because a restart
+    /// does not end the locks that were evicted.
+    eviction: Eviction,
+    /// The text and advice of the latest check, if it found eviction.
+    eviction_finding: Option<String>,
 }
 
 /// The checks of all nodes.
@@ -75,8 +82,15 @@ impl Checks {
     /// Whether a reply comes from processes that passed the checks. Schedules the checks if the
     /// processes are new.
     pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
+        self.observe_grant(node, reply).0
+    }
+
+    /// Like [`observe`](Self::observe), but also returns whether the node evicts, so that a vote
+    /// takes the mutex only once.
+    pub(crate) fn observe_grant(&self, node: usize, reply: Processes<'_>) -> (bool, Eviction) {
         let mut records = lock(&self.records);
         let record = &mut records[node];
+        let eviction = record.eviction;
         let has_passed = self.is_from(record.passed.as_ref(), reply);
 
         match record.state {
@@ -87,13 +101,13 @@ impl Checks {
                 record.refused = None;
             }
             // The server is known, or its checks are pending already.
-            _ => return has_passed,
+            _ => return (has_passed, eviction),
         }
 
         record.state = CheckState::Due;
         drop(records);
         self.request(node);
-        has_passed
+        (has_passed, eviction)
     }
 
     /// Whether a reply comes from the processes that were checked as `server`.
@@ -131,7 +145,10 @@ impl Checks {
             }
         }
 
-        records[node] = Record { passed: Some(server), refused: None, state: CheckState::Passed };
+        let record = &mut records[node];
+        record.passed = Some(server);
+        record.refused = None;
+        record.state = CheckState::Passed;
         Ok(())
     }
 
@@ -147,6 +164,30 @@ impl Checks {
         if *state != CheckState::Passed {
             *state = result;
         }
+    }
+
+    /// Records a later check of a server that has passed. `finding` is its error about eviction, if
+    /// it has one.
+    pub(crate) fn record_eviction(
+        &self,
+        node: usize,
+        finding: Option<&Finding>,
+        now: Instant,
+        longest_lock: Duration,
+    ) {
+        let text = finding.map(Finding::to_string_without_node);
+
+        let record = &mut lock(&self.records)[node];
+        record.eviction = record.eviction.after_check(text.is_some(), now, longest_lock);
+        record.eviction_finding = text;
+    }
+
+    pub(crate) fn eviction(&self, node: usize) -> Eviction {
+        lock(&self.records)[node].eviction
+    }
+
+    pub(crate) fn eviction_finding(&self, node: usize) -> Option<String> {
+        lock(&self.records)[node].eviction_finding.clone()
     }
 
     pub(crate) fn state(&self, node: usize) -> CheckState {

@@ -65,6 +65,11 @@ impl Criteria {
         LockDurations { ttl: self.ttl, quarantine }
     }
 
+    /// How long any client's lock can outlast its last renewal.
+    pub(super) fn longest_lock(&self) -> Duration {
+        self.max_ttl.get().saturating_add(self.drift.allowance(self.max_ttl))
+    }
+
     /// The time that a node gets for a probe or an examination.
     pub(crate) fn timeout(&self) -> Duration {
         self.node_timeout.saturating_mul(TIMEOUT_FACTOR).max(MIN_TIMEOUT)
@@ -221,6 +226,9 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let (examined, costs) = examine(env, nodes, identities, criteria).await;
         let outlooks = examined.iter().map(|node| Outlook::of(node, &examined, criteria)).collect();
         let mut report = report(&examined, costs, criteria);
+        for node in 0..nodes.len() {
+            driver.note_eviction(node, &report, criteria);
+        }
 
         // The probes may have revealed new servers. Wait until they are vetted, unless they could
         // not grant anyway.
@@ -237,10 +245,13 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
             report = report.hindered_by(restart_guard.assess(&**env, nodes).await);
         }
 
-        // A server that failed vetting cannot vote, even after its quarantine.
+        // A server that failed vetting or evicts keys cannot grant, even after its quarantine.
         for (index, node) in nodes.iter().enumerate() {
             let seems_usable = healthy.contains(&index) || is_quarantined(&**node);
             if seems_usable && let CheckState::Unfit(error) = driver.checks.state(index) {
+                report.add_unfit(&error);
+            }
+            if seems_usable && let Some(error) = driver.eviction_error(index) {
                 report.add_unfit(&error);
             }
         }

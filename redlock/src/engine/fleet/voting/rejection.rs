@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::engine::fleet::voting::restart_guard::{RestartGuardState, Shift};
 use crate::node::{Cause, Effect, Node, NodeError, NodeErrorKind};
+use crate::protocol::safety::eviction::EvictionRisk;
 use crate::protocol::safety::restart::{ConfigMismatch, DEFAULT_MAX_TTL};
 use crate::protocol::safety::validation::{Purpose, Rejection};
 
@@ -74,6 +75,17 @@ pub(crate) fn error(
             "its vote does not count with fencing tokens: synchronise the clocks",
         ),
         Rejection::Unchecked => (NodeErrorKind::NotReady, UNCHECKED.to_owned()),
+        Rejection::Eviction(EvictionRisk::Current) => {
+            (NodeErrorKind::Unsupported, "it evicts keys, so it takes no new locks".to_owned())
+        }
+        Rejection::Eviction(EvictionRisk::Recent(wait)) => (
+            NodeErrorKind::NotReady,
+            format!(
+                "it has stopped evicting keys, and takes new locks again in {}s, when any lock that it \
+                 evicted has expired",
+                wait.as_secs() + 1
+            ),
+        ),
         Rejection::Unjudged => (NodeErrorKind::NotReady, UNJUDGED.to_owned()),
         Rejection::MixedList(stray) => (
             NodeErrorKind::Foreign,

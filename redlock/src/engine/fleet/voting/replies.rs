@@ -14,6 +14,7 @@ use crate::engine::fleet::{CheckState, Driver, IndexedReply, vote_of};
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Grant, NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
+use crate::protocol::safety::eviction::Eviction;
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::validation::{
@@ -142,7 +143,10 @@ impl Driver {
     fn grant_facts(&self, node: usize, grant: &Grant, is_extension: bool) -> GrantFacts {
         let store = &*self.nodes[node];
         let processes = Processes { ids: grant.process.as_slice(), incarnation: store.incarnation() };
-        let is_checked = self.checks.observe(node, processes);
+        let (is_checked, eviction) = self.checks.observe_grant(node, processes);
+
+        // Read the clock only if it matters, because this runs for every vote.
+        let eviction = if eviction == Eviction::Off { None } else { eviction.risk(self.env.now()) };
 
         let (membership, clock, clock_too_far) = match &self.restart_guard {
             Some(restart_guard) => restart_guard.examine_grant(node, store, grant, self.env.now()),
@@ -150,7 +154,15 @@ impl Driver {
             None => (Membership::Unguarded, Trust::Trusted, None),
         };
 
-        GrantFacts { membership, is_checked, is_extension, counter: grant.counter, clock, clock_too_far }
+        GrantFacts {
+            membership,
+            is_checked,
+            eviction,
+            is_extension,
+            counter: grant.counter,
+            clock,
+            clock_too_far,
+        }
     }
 
     /// Identifies the server that sent a reply. Returns `None` if the reply says nothing about the
@@ -184,6 +196,9 @@ impl Driver {
             && let Some(server) = evidence.server
         {
             self.report_duplicate(server, node, first);
+        }
+        if let Rejection::Eviction(risk) = rejection {
+            return self.explain_eviction(node, risk);
         }
 
         let error =

@@ -55,7 +55,11 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
         if driver.is_vetted(node) {
             logged = None;
             pause = Duration::ZERO;
-            checks.requested(node).await;
+            tokio::select! {
+                biased;
+                () = checks.requested(node) => {}
+                never = driver.watch_eviction(node, criteria) => match never {},
+            }
 
             // Judge the markers now. We may have been woken for a marker that has been probed but
             // not judged yet, and `vet` does not run in that case.
@@ -126,6 +130,11 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
     let result = conclude(driver, node, server, report.as_ref(), strict);
     if result != CheckState::Passed {
         return result;
+    }
+
+    // The new process may have replaced one that evicted keys.
+    if let Some((report, criteria)) = report.as_ref().zip(criteria) {
+        driver.note_eviction(node, report, criteria);
     }
 
     if is_first {

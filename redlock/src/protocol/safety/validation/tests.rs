@@ -9,6 +9,7 @@ const MEMBER: Membership = Membership::Member { wait: Duration::ZERO, token_floo
 const GRANT: GrantFacts = GrantFacts {
     membership: MEMBER,
     is_checked: true,
+    eviction: None,
     is_extension: false,
     counter: Some(5),
     clock: Trust::Trusted,
@@ -197,5 +198,15 @@ fn doubt_about_absent_keys_keeps_the_present_ones() {
     ] {
         let rejection = alone(judged(Purpose::Query, membership, clock)).unwrap_err();
         assert!(rejection.keeps_keys(), "{rejection:?}");
+    }
+}
+
+#[test]
+fn eviction_stops_only_new_locks() {
+    for risk in [EvictionRisk::Current, EvictionRisk::Recent(Duration::from_secs(1))] {
+        let grant = GrantFacts { eviction: Some(risk), ..GRANT };
+
+        assert_eq!(alone(with(Facts::Grant(grant))), Err(Rejection::Eviction(risk)));
+        assert_eq!(alone(with(Facts::Grant(GrantFacts { is_extension: true, ..grant }))), Ok(()));
     }
 }

@@ -5,7 +5,7 @@ use redlock::node::{Effect, NodeErrorKind};
 use super::*;
 
 /// Fills the memory with items of a lock's size.
-fn fill(server: &MemcachedServer) {
+pub(super) fn fill(server: &MemcachedServer) {
     let items: String =
         (0..30_000).map(|n| format!("set fill{n:05} 0 0 40 noreply\r\n{}\r\n", "x".repeat(40))).collect();
     // `noreply` does not suppress errors, so read up to the reply to `mn`.
@@ -39,20 +39,4 @@ fn full_server_refuses_acquires_and_keeps_held_locks() {
     let answer = ask(&server, &format!("ms redlock:a 40 ME T60\r\n{}", "x".repeat(40)));
     assert!(answer.starts_with("SERVER_ERROR"), "{answer}");
     assert!(!look(&node, "a").held);
-}
-
-#[test]
-fn evicting_server_loses_locks_silently() {
-    let server = MemcachedServer::options().args(["-m", "2"]).start().unwrap();
-    let node = probe(config(&server)).unwrap();
-    assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
-    for _ in 0..3 {
-        fill(&server);
-    }
-    assert!(is_granted(&acquire(&node, "a", 2, 600_000)), "two owners: this is why -M is advised");
-    refusal(extend(&node, "a", 1, 600_000), RefusalReason::Held);
-    let findings = block_on(node.examine()).unwrap().findings;
-    let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
-    assert!(texts.iter().any(|text| text.starts_with("evicts items")), "{texts:?}");
-    assert!(texts.iter().any(|text| text.starts_with("has evicted")), "{texts:?}");
 }

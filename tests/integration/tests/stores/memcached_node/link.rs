@@ -99,7 +99,7 @@ fn betray(stream: TcpStream, answer: &[u8]) {
             Some("stats") if line == "stats" => {
                 b"STAT pid 1\r\nSTAT uptime 9\r\nSTAT time 1700000000\r\nSTAT version 1.6.18\r\nEND\r\n"
             }
-            Some("stats") => b"END\r\n",
+            Some("stats") => b"STAT evictions off\r\nEND\r\n",
             Some("md") if !has_betrayed => echo.as_bytes(),
             Some("add") => {
                 has_betrayed = true;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use redlock::ObstacleKind;
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
+use redlock::{LockName, ObstacleKind};
 
 use crate::world::{MS, SECOND, World};
 
@@ -20,6 +20,29 @@ fn quarantine_hides_no_refused_setting() {
     let is_refused =
         matches!(&obstacles[0].kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Unsupported);
     assert!(is_refused, "{obstacles:?}");
+}
+
+#[test]
+fn evicted_leader_gets_no_successor_until_its_term_has_ended() {
+    let world = World::fresh(1);
+    let servers = world.servers(&world.nodes);
+    let [first, second] = [(); 2].map(|()| world.client_of(&servers, |builder| builder));
+    let leadership = world.sim.block_on(first.election("a").campaign()).unwrap();
+
+    servers[0].evicts.set(true);
+    assert!(!world.sim.block_on(second.readiness()).is_ready());
+    world.nodes[0].evict(&LockName::new("a").unwrap());
+
+    let standby = second.election("a");
+    let error = world.sim.block_on(standby.try_campaign()).unwrap_err();
+    assert!(format!("{error:#}").contains("evicts locks"), "{error:#}");
+
+    servers[0].evicts.set(false);
+    world.sim.block_on(second.readiness());
+    assert!(leadership.is_valid());
+
+    let _successor = world.sim.block_on(standby.campaign()).unwrap();
+    assert!(!leadership.is_valid());
 }
 
 #[test]

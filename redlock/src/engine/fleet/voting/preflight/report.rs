@@ -102,6 +102,27 @@ impl Report {
         if processes.is_empty() { None } else { Some(processes) }
     }
 
+    /// Whether this node has reported its settings.
+    pub(crate) fn is_examined(&self, address: &str) -> bool {
+        !self.of_node(address).any(|finding| matches!(finding.detail, Detail::Failure(_)))
+    }
+
+    /// Whether every server of this node has reported its settings.
+    pub(crate) fn is_fully_examined(&self, address: &str) -> bool {
+        self.is_examined(address) && !self.absent_members.iter().any(|error| *error.node == *address)
+    }
+
+    /// The error that this node evicts locks. There is none if the client allows eviction.
+    pub(crate) fn eviction(&self, address: &str) -> Option<&Finding> {
+        self.of_node(address)
+            .find(|finding| finding.is(Code::Eviction) && finding.severity() == Severity::Error)
+    }
+
+    /// The findings about this node.
+    pub(crate) fn of_node(&self, address: &str) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(move |finding| finding.node.as_deref() == Some(address))
+    }
+
     /// Adds a finding from elsewhere, about one of these nodes or all of them together.
     pub fn add(&mut self, finding: Finding) {
         self.findings.push(finding);

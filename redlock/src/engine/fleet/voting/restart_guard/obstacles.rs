@@ -122,6 +122,7 @@ impl RestartGuardState {
         let facts = GrantFacts {
             membership,
             is_checked: true,
+            eviction: None,
             is_extension: false,
             counter: None,
             clock,

@@ -160,10 +160,10 @@ pub(super) fn idle_client_reports_a_full_node(stage: &Stage) {
 }
 
 pub(super) fn eviction_at_run_time_is_reported_once(stage: &Stage) {
-    const UNSAFE: &str = "node has become unsafe, and its votes still count";
+    const UNSAFE: &str = "node has become unsafe";
     let fleet = fleet(3);
-    let _locks = stage.init(support::builder(&fleet));
-    let _tolerant = Stage::new().init(support::builder(&fleet).allow_eviction(true));
+    let locks = stage.init(support::builder(&fleet));
+    let tolerant = Stage::new().init(support::builder(&fleet).allow_eviction(true));
     let [first, second, third] = [0, 1, 2].map(|index| fleet.server(index));
     let set = |server: &RedisServer, policy| {
         server.command(&["CONFIG", "SET", "maxmemory", "1gb"]).unwrap();
@@ -175,6 +175,12 @@ pub(super) fn eviction_at_run_time_is_reported_once(stage: &Stage) {
     // A node that is down makes the next check come sooner.
     third.kill();
     eventually("both count as unsafe", || [first, second].map(gauge) == [1.0, 1.0]);
+
+    // Only the regular check has told the client.
+    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+    assert!(format!("{error:#}").contains("volatile-ttl"), "{error:#}");
+    drop(block_on(tolerant.lock("other").wait_at_most(support::LIMIT).acquire()).unwrap());
+
     set(second, "noeviction");
     stage.only("node is safe again", "node", &second.address());
     assert_eq!([first, second, third].map(gauge), [1.0, 0.0, 0.0]);

@@ -1,0 +1,92 @@
+//! A Redis that begins to evict keys while clients use it.
+
+use std::time::{Duration, Instant};
+
+use futures::executor::block_on;
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
+use redlock::{Locks, LocksBuilder};
+use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, patient, steady_cluster, steady_sentinels};
+
+use crate::preflight::{builder, set};
+
+fn begin_to_evict(server: &RedisServer) {
+    set(server, "maxmemory", "1gb");
+    set(server, "maxmemory-policy", "volatile-lru");
+}
+
+fn try_lock(locks: &Locks) -> Result<(), String> {
+    let guard = block_on(locks.lock("new").try_acquire()).map_err(|error| format!("{error:#}"))?;
+    block_on(guard.unwrap().release()).unwrap();
+    Ok(())
+}
+
+#[track_caller]
+fn assert_only_new_locks_stop(builder: LocksBuilder, master: &RedisServer) {
+    let locks = block_on(builder.ttl(Duration::from_secs(60)).init()).unwrap();
+    let held = block_on(locks.lock("held").wait_at_most(LIMIT).acquire()).unwrap();
+
+    begin_to_evict(master);
+    assert!(block_on(locks.readiness()).needs_people());
+
+    let error = try_lock(&locks).unwrap_err();
+    for part in ["maxmemory-policy volatile-lru", "to noeviction", "allowEviction = true"] {
+        assert!(error.contains(part), "{error}");
+    }
+    block_on(held.extend()).unwrap();
+    block_on(held.release()).unwrap();
+}
+
+#[test]
+fn evicting_master_takes_no_new_locks() {
+    let server = RedisServer::start().unwrap();
+    assert_only_new_locks_stop(patient().nodes([server.url()]), &server);
+}
+
+#[test]
+fn cluster_with_an_evicting_master_takes_no_new_locks() {
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    let config = RedisConfig::cluster(cluster.addresses()).unwrap().connect_timeout(CONNECT_TIMEOUT);
+    assert_only_new_locks_stop(patient().restart_guard(false).redis(config), cluster.master(1));
+}
+
+#[test]
+fn evicting_master_behind_sentinels_takes_no_new_locks() {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let config = RedisConfig::sentinel("mymaster", group.sentinel_addresses()).unwrap();
+    assert_only_new_locks_stop(
+        patient().redis(config.connect_timeout(CONNECT_TIMEOUT)),
+        group.master().unwrap(),
+    );
+}
+
+#[test]
+fn noeviction_brings_new_locks_back_after_max_expiration() {
+    const MAX_TTL: Duration = Duration::from_secs(3);
+    let server = RedisServer::start().unwrap();
+    let locks = block_on(builder([server.url()]).ttl(MAX_TTL).max_ttl(MAX_TTL).init()).unwrap();
+    begin_to_evict(&server);
+    assert!(!block_on(locks.readiness()).is_ready());
+
+    let corrected_at = Instant::now();
+    set(&server, "maxmemory-policy", "noeviction");
+    assert!(!block_on(locks.readiness()).needs_people());
+
+    drop(block_on(locks.lock("new").wait_at_most(LIMIT).acquire()).unwrap());
+    assert!(corrected_at.elapsed() > MAX_TTL);
+}
+
+#[test]
+fn allowed_eviction_and_a_policy_without_a_limit_cost_no_lock() {
+    let server = RedisServer::start().unwrap();
+    let strict = block_on(builder([server.url()]).init()).unwrap();
+    let tolerant = block_on(builder([server.url()]).allow_eviction(true).init()).unwrap();
+
+    set(&server, "maxmemory-policy", "allkeys-lru");
+    assert!(block_on(strict.readiness()).is_ready());
+    try_lock(&strict).unwrap();
+
+    begin_to_evict(&server);
+    assert!(block_on(tolerant.readiness()).is_ready());
+    try_lock(&tolerant).unwrap();
+}
