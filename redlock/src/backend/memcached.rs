@@ -62,7 +62,8 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// ElastiCache Serverless is always refused, and so is memcached's built-in proxy if the restart
 /// guard is enabled, because both hide restarts of the servers behind them. An address whose
 /// connections alternate between several servers, such as that of a load balancer, is refused with
-/// [`NodeErrorKind::Foreign`].
+/// [`NodeErrorKind::Foreign`]. So is a host name whose addresses lead to different servers when the
+/// node first connects.
 ///
 /// The node connects in the background and stays connected. After a failure it retries with a
 /// randomised backoff of at most 2 s. Requests fail immediately while there is no connection.

@@ -59,6 +59,7 @@
 //! | A holder relies on a `maxExpiration` read from the nodes for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
+//! | A Redis master or memcached has no vote if its host name also leads to another one when the client first connects | `Others::rival` | | `one_other_server_behind_a_name_is_a_rival` |
 //! | A known stray does not win when the other addresses fail | `LastSeen::complete`, `History::complete`, `Overruled::contains` | | `division_lasts_until_all_addresses_agree`, `failed_members_outvote_a_reinstalled_one` |
 //! | **announced** | | | |
 //! | Behind Sentinel, a server has no vote if most sentinels see another process at its address | `ReachedMaster::recognize` | | `only_a_sighting_during_its_uptime_casts_doubt_on_a_master` |
@@ -162,6 +163,7 @@
 //! | `backend/redis/codec/scripts/period.lua`, `backend/redis/node/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
 //! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
 //! | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | Only with Sentinel or Cluster: a new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
+//! | `backend/common/dial/other_addresses.rs`, `backend/redis/node/address_check.rs` | The first connection compares the masters at all addresses of its host name. The tests `connecting::shared_names` show it | | |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |

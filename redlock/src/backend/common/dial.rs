@@ -4,6 +4,8 @@
 mod certificates;
 mod moves;
 mod names;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+mod other_addresses;
 mod secrets;
 mod stream;
 
@@ -29,6 +31,8 @@ use super::tls_files::{TlsProblem, TlsProfile};
 use crate::env::Env;
 use crate::node::{Cause, Expiring, NodeErrorKind};
 use names::Names;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+pub(crate) use other_addresses::shared_name;
 use secrets::{Rotation, SecretThreads};
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 

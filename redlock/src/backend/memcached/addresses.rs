@@ -3,14 +3,16 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, ready};
 
 use super::clock::Process;
-use super::link::{ServerId, identify};
+use super::connection::Connection;
+use super::link::{ServerId, identify, read_identity};
 use super::shard::Shard;
 use crate::backend::common::addresses::{Wording, compare_all};
+use crate::backend::common::dial::shared_name;
 use crate::backend::common::failure::Failure;
-use crate::node::Finding;
+use crate::node::{Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::StoreIdentity;
 
 const WORDING: Wording =
@@ -27,6 +29,30 @@ pub(super) fn conflict(one: Process, other: Process) -> Failure {
     let first = format!("one connection (pid {})", one.pid.min(other.pid));
     let second = format!("another (pid {})", one.pid.max(other.pid));
     WORDING.conflict(&first, &second)
+}
+
+/// Fails if a server other than `own` replies at another address of the host name. `connection`
+/// leads to `own`, at `peer`.
+pub(super) async fn require_one_behind_name(
+    shard: &Shard,
+    connection: &Connection,
+    peer: SocketAddr,
+    own: ServerId,
+) -> Result<(), Failure> {
+    let own = &own;
+    let others = shard.dialer.identify_others(&shard.server, peer, ready(()), |address| {
+        Box::pin(async move { Some((address, try_identify(shard, address).await?.comparable_with(own))) })
+    });
+    let Some(other) = others.await.rival(own) else { return Ok(()) };
+
+    // One server that was restarted or flushed between the two replies looks the same.
+    let current = read_identity(shard, connection).await?;
+    if !current.is_some_and(|current| current.comparable_with(own) == *own) {
+        let detail = "the server was flushed while the connection was being set up";
+        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+    }
+
+    Err(shared_name(WORDING.stores, &shard.server, [peer, other]))
 }
 
 /// The operator's check that each address leads to a single server. Addresses are not compared with

@@ -127,15 +127,14 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
         Ok(session) => session,
         Err(end) => return end,
     };
-    let process = session.process;
-    let id = session.id.clone();
+    let own = ServerId { process: session.process, id: session.id.clone() };
 
     shard.dialer.on_accepted();
     shard.state.set(ConnectionState::Connected(Arc::new(session)));
     let _up = shard.telemetry.up();
 
     // The connection is used until it fails, or until its host name leads to another server.
-    let is_same = |addresses| is_same_server(shard, addresses, process, id.as_deref());
+    let is_same = |addresses| is_same_server(shard, addresses, &own);
     let moved = Box::pin(shard.dialer.until_moved(&shard.server, vec![attempt.peer], is_same));
     let failed = std::pin::pin!(watch_over(shard, connection));
     let (failure, _) = select(failed, moved).await.factor_first();
@@ -144,15 +143,9 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
 
 /// Whether the addresses lead to this process. Two containers can have the same pid and start time,
 /// so the random id is compared too if the server has one.
-async fn is_same_server(
-    shard: &Shard,
-    addresses: Vec<SocketAddr>,
-    process: Process,
-    id: Option<&str>,
-) -> Result<bool, Failure> {
+async fn is_same_server(shard: &Shard, addresses: Vec<SocketAddr>, own: &ServerId) -> Result<bool, Failure> {
     let Some(found) = identify(shard, addresses).await? else { return Ok(false) };
-    let has_id = id.is_none() || found.id.as_deref() == id;
-    Ok(has_id && found.process == process)
+    Ok(found.comparable_with(own) == *own)
 }
 
 /// The identity of a server, used to tell two servers apart.
@@ -163,6 +156,14 @@ pub(super) struct ServerId {
     id: Option<String>,
 }
 
+impl ServerId {
+    /// Drops the random id if `own` has none. Another client may have stored one since.
+    pub(super) fn comparable_with(self, own: &Self) -> Self {
+        let id = if own.id.is_some() { self.id } else { None };
+        Self { id, ..self }
+    }
+}
+
 /// Identifies the server over a new connection. Returns `None` if it does not reply like memcached.
 pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Result<Option<ServerId>, Failure> {
     let credentials = credentials(shard).await?;
@@ -171,18 +172,26 @@ pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Resul
 
     let reading = std::pin::pin!(async {
         log_in(shard, &connection, credentials.as_ref()).await?;
-        let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID));
-        let read = shard.dialer.timed("the read of its identity", read).await?;
-        let [Response::Stats(stats), Response::Stats(settings), stored] = read.replies.as_slice() else {
-            return Ok(None);
-        };
-
-        let process = validate_server(stats, settings)?.process;
-        Ok(Some(ServerId { process, id: parse_server_id(stored) }))
+        read_identity(shard, &connection).await
     });
 
     let serving = std::pin::pin!(inbox.serve(stream, &*shard.env).map(Err));
     select(serving, reading).await.factor_first().0
+}
+
+/// Like [`identify`], on a connection that is logged in.
+pub(super) async fn read_identity(
+    shard: &Shard,
+    connection: &Connection,
+) -> Result<Option<ServerId>, Failure> {
+    let read = call(shard, connection, Pipeline::default().stats().settings().get(keys::ID));
+    let read = shard.dialer.timed("the read of its identity", read).await?;
+    let [Response::Stats(stats), Response::Stats(settings), stored] = read.replies.as_slice() else {
+        return Ok(None);
+    };
+
+    let process = validate_server(stats, settings)?.process;
+    Ok(Some(ServerId { process, id: parse_server_id(stored) }))
 }
 
 async fn log_in(
@@ -223,6 +232,12 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     update_clock(shard, attempt, process, shown, &exchange)?;
     let (marker, id) =
         shard.dialer.timed(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
+
+    // This must follow the read of the marker, which stores the id that tells containers apart.
+    if !shard.has_had_session() {
+        let own = ServerId { process, id: id.clone() };
+        Box::pin(addresses::require_one_behind_name(shard, connection, attempt.peer, own)).await?;
+    }
 
     Ok(Session {
         connection: Arc::clone(connection),

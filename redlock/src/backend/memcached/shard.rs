@@ -217,6 +217,11 @@ impl Shard {
         self.clock().read(shown, exchange.sent, exchange.received);
     }
 
+    /// Whether any connection has been set up completely.
+    pub(super) fn has_had_session(&self) -> bool {
+        self.connections.load(Ordering::Relaxed) > 0
+    }
+
     /// The next connection's number.
     pub(super) fn next_connection(&self) -> u64 {
         self.connections.fetch_add(1, Ordering::Relaxed) + 1

@@ -121,6 +121,19 @@ fn is_same_store<T: StoreIdentity>(one: &Evidence<T>, other: &Evidence<T>) -> bo
     }
 }
 
+/// The servers that have replied at the other addresses of a host name, each with its address.
+#[derive(Debug)]
+pub(crate) struct Others<A, T>(pub(crate) Vec<(A, T)>);
+
+impl<A: Copy, T: StoreIdentity> Others<A, T> {
+    /// The first address that leads to a different server than `own`. A majority does not overrule
+    /// it, because each client may get another list from DNS.
+    pub(crate) fn rival(&self, own: &T) -> Option<A> {
+        let (address, _) = self.0.iter().find(|(_, other)| !own.is_same_store(other))?;
+        Some(*address)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Evidence::{Listed, Missing, Pending, Store};
@@ -139,6 +152,12 @@ mod tests {
 
     fn agreed(members: &[usize], strays: &[usize]) -> Agreement {
         Agreement::Agreed { members: members.to_vec(), strays: strays.to_vec() }
+    }
+
+    #[test]
+    fn one_other_server_behind_a_name_is_a_rival() {
+        assert_eq!(Others(vec![(1, "a"), (2, "x"), (3, "a")]).rival(&"a"), Some(2));
+        assert_eq!(Others(vec![(1, "a")]).rival(&"a"), None);
     }
 
     #[test]

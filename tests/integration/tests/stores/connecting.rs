@@ -7,6 +7,7 @@ mod moves;
 mod resumption;
 mod rotation;
 mod same_server;
+mod shared_names;
 mod slow;
 mod stalls;
 mod tokens;

@@ -104,6 +104,12 @@ impl Names {
         lock(&self.0).clone()
     }
 
+    /// The latest answer for this name. Empty for an IP address, which is never looked up.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(super) fn addresses(&self, server: &Endpoint) -> Vec<SocketAddr> {
+        lock(&self.entry(server)).addresses.clone()
+    }
+
     pub(super) fn is_unconfirmed(&self, server: &Endpoint, address: SocketAddr) -> bool {
         lock(&self.entry(server)).unconfirmed.contains(&address)
     }

@@ -1,13 +1,24 @@
-//! A diagnostic check that a master's address always leads to the same server.
+//! Checks that a master's address always leads to the same server. A client compares the addresses
+//! of a host name at its start, and an operator's check also looks behind load balancers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::future::{FutureExt as _, try_join};
+use tokio::sync::oneshot;
 
 use crate::backend::common::addresses::{self, Wording};
+use crate::backend::common::credentials::Credentials;
 use crate::backend::common::diagnosis;
+use crate::backend::common::dial::shared_name;
 use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::server_reads::read_server;
-use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::transport::connection::{Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::node::{Diagnosis, Finding};
@@ -39,11 +50,80 @@ async fn compare_connections(state: &NodeState) -> Vec<Finding> {
 }
 
 async fn identify(state: &NodeState, server: &Endpoint, address: SocketAddr) -> Option<RunId> {
-    let dialer = &state.dialer;
-    let credentials = login::credentials(dialer, &state.config).await.ok()?;
-    let (guard, _) =
-        ConnectionGuard::connect(dialer, server, vec![address], credentials.as_ref()).await.ok()?;
+    let credentials = login::credentials(&state.dialer, &state.config).await.ok()?;
+    let master = read_master(state, server, address, credentials.as_ref()).await?;
+    Some(RunId(master.run_id))
+}
 
-    let identity = dialer.timed("INFO", read_server(&guard.connection)).await.ok()?;
-    Some(RunId(identity.run_id))
+/// Runs the `handshake` of a new connection. Until the node has had a connection, also fails if
+/// another master replies at another address of its host name.
+pub(crate) async fn require_one_master(
+    state: &NodeState,
+    connection: &Arc<Connection>,
+    credentials: Option<&Credentials>,
+    handshake: impl Future<Output = Result<Session, Failure>>,
+) -> Result<Session, Failure> {
+    let Some(peer) = unchecked_peer(state, connection) else { return handshake.await };
+    let server = &state.config.endpoint();
+
+    // The other addresses are asked during the handshake, which shortens the wait for them.
+    let (on_set_up, set_up) = oneshot::channel();
+    let handshake = handshake.inspect(|_| on_set_up.send(()).unwrap_or_default());
+    let others = state.dialer.identify_others(server, peer, set_up, |address| {
+        Box::pin(async move {
+            let master = read_master(state, server, address, credentials).await?;
+            Some((address, comparable_id(&master)?))
+        })
+    });
+    let (session, others) = try_join(handshake, others.map(Ok)).await?;
+
+    if let Some(own) = comparable_id(&session.server)
+        && let Some(other) = others.rival(&own)
+    {
+        // One server that has restarted or failed over between the two replies looks the same. But
+        // then this connection no longer leads to a master.
+        state.dialer.timed("INFO", read_server(connection)).await?;
+        return Err(shared_name(WORDING.stores, server, [peer, other]));
+    }
+
+    state.is_name_checked.store(true, Ordering::Relaxed);
+    Ok(session)
+}
+
+/// The address of this connection, if the other addresses of its host name have yet to be checked.
+fn unchecked_peer(state: &NodeState, connection: &Connection) -> Option<SocketAddr> {
+    // A server that sentinels or a Cluster have announced is compared with their description of it.
+    let is_announced = state.config.topology != Topology::Fixed || state.member_check.is_some();
+    if is_announced || state.is_name_checked.load(Ordering::Relaxed) {
+        return None;
+    }
+
+    match connection.peer {
+        Peer::Tcp(peer) => Some(peer),
+        #[cfg(unix)]
+        Peer::Unix(_) => None,
+    }
+}
+
+/// The id of an independent master. A member of a Cluster is not one, and a service that lacks an
+/// id may have several proxies in front of one database.
+fn comparable_id(master: &Server) -> Option<RunId> {
+    if master.is_member || master.missing_id().is_some() {
+        return None;
+    }
+
+    Some(RunId(master.run_id.clone()))
+}
+
+/// Reads a server's identity over a new connection. Returns `None` unless it is a master that
+/// accepts this login.
+async fn read_master(
+    state: &NodeState,
+    server: &Endpoint,
+    address: SocketAddr,
+    credentials: Option<&Credentials>,
+) -> Option<Server> {
+    let dialer = &state.dialer;
+    let (guard, _) = ConnectionGuard::connect(dialer, server, vec![address], credentials).await.ok()?;
+    dialer.timed("INFO", read_server(&guard.connection)).await.ok()
 }

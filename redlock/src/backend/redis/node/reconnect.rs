@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::{Either, FutureExt as _, OptionFuture, join3, pending, select, try_join};
 
+use super::address_check::require_one_master;
 use crate::backend::common::dial::{Dialer, gets_reaction};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
@@ -101,6 +102,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
         readers_state.sample(micros, sent)
     });
 
+    let mut slots = None;
     let handshake = async {
         guard.verify_protocol(&state.dialer).await?;
         let login = guard.log_in(&state.dialer, credentials.as_ref());
@@ -109,11 +111,15 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
         let read_slots =
             || state.dialer.timed("CLUSTER SLOTS", guard.connection.command("CLUSTER", vec!["SLOTS".into()]));
         let needs_slots = state.member_check.as_ref().is_some_and(|check| check.needs_slots());
-        let slots = OptionFuture::from(needs_slots.then(read_slots));
-        try_join(set_up(state, config, &guard.connection, login), slots.map(Ok)).await
+        let query = OptionFuture::from(needs_slots.then(read_slots));
+        let (session, reply) =
+            try_join(set_up(state, config, &guard.connection, login), query.map(Ok)).await?;
+        slots = reply;
+        Ok(session)
     };
-    let (session, slots) =
-        handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
+    let session = boxed(require_one_master(state, &guard.connection, credentials.as_ref(), boxed(handshake)))
+        .await
+        .map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
     verify_process(state, &session).await?;
 
     sentinel::verify_master(state, &session).await?;

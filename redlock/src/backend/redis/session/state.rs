@@ -45,6 +45,8 @@ pub(crate) struct NodeState {
     pub(crate) ttls: Ttls,
     /// Whether no session has been set up yet.
     pub(crate) is_new: AtomicBool,
+    /// Whether the addresses of the host name have been compared, which is done only once.
+    pub(crate) is_name_checked: AtomicBool,
     /// Whether the latest connection attempt failed.
     pub(crate) has_failed: AtomicBool,
     /// Held during each connection attempt. While the server is down, a Cluster's queries to it as

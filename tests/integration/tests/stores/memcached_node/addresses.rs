@@ -57,13 +57,15 @@ fn node_votes_again_only_when_one_server_is_left() {
 }
 
 #[test]
-fn preflight_finds_a_name_of_two_servers() {
+fn preflight_finds_a_second_server_that_joins_a_name_later() {
     let servers = two_servers();
-    let resolver = Resolver::new(&[&servers[0].address(), &servers[1].address()]);
+    let resolver = Resolver::new(&[&servers[0].address()]);
     let config = MemcachedConfig::new("cache.invalid").restart_guard(false).connect_timeout(CONNECT_TIMEOUT);
-    let node = MemcachedNode::start(config, resolver, Protections::default()).unwrap();
+    let node =
+        probed(MemcachedNode::start(config, resolver.clone(), Protections::default()).unwrap()).unwrap();
+    resolver.set(&[&servers[0].address(), &servers[1].address()]);
 
-    let report = report(probed(node).unwrap());
+    let report = report(node);
     assert!(report.contains("cache.invalid:11211 lead to different memcached servers"), "{report}");
 }
 
