@@ -13,6 +13,13 @@ use tokio::task::JoinSet;
 /// If a lock was not acquired or an update was lost. The original program prints no counter, and so
 /// would miss both.
 pub async fn count(locks: &Locks) -> anyhow::Result<()> {
+    // A new or restarted server grants no locks at first. This says for how long, and how to skip
+    // that in development.
+    let readiness = locks.readiness().await;
+    if !readiness.is_ready() {
+        eprintln!("waits: {readiness}");
+    }
+
     let total = 100;
     let counter = Arc::new(AtomicU32::new(0));
     let started = Instant::now();

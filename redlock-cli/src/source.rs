@@ -267,26 +267,21 @@ impl LockSource {
         })
     }
 
-    /// Says under which key prefix a query has found nothing. The default differs between URLs and
-    /// tables, so an operator can easily miss a holder. Local locks have one prefix, and no note.
+    /// Says under which key prefix a query has found nothing. A file can have another prefix than
+    /// URLs, so an operator can easily miss a holder. Local locks have one prefix, and no note.
     ///
-    /// Only a terminal gets the advice, because scripts search the output for words such as "due".
+    /// Only a terminal gets the advice, because scripts search the output.
     pub(crate) fn prefix_note(&self, out: &impl IsTerminal) -> Option<String> {
         if self.local {
             return None;
         }
 
         let (fact, advice) = if self.source.is_file() {
-            (
-                "Only the file's key prefix was checked.",
-                "Unless the file sets one, it is \"redlock\" in [lock.redlock], as with URLs, and \
-                 \"due:lock\" in other tables.",
-            )
+            ("Only the file's key prefix was checked.", "Clients with URLs have the prefix \"redlock\".")
         } else {
             (
                 "Only the key prefix \"redlock\" was checked.",
-                "Tables such as [lock.redis] default to \"due:lock\", so pass --config if the clients \
-                 use a file.",
+                "A file can set another one, so pass --config if the clients use a file.",
             )
         };
         Some(if out.is_terminal() { format!("{fact} {advice}") } else { fact.to_owned() })

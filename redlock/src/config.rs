@@ -103,10 +103,6 @@ use value::Item;
 use crate::api::builder::NodeConfig;
 use crate::engine::settings::Settings;
 
-/// The default prefix of due. All tables except `[lock.redlock]` use it.
-#[allow(dead_code, reason = "a build without backends has no prefix")]
-const DUE_PREFIX: &str = "due:lock";
-
 /// A configuration that was read and checked: where the locks are stored, and how they are
 /// acquired.
 ///
@@ -170,6 +166,7 @@ fn from_document(document: &Document<'_>, lock: Option<Item>, folder: &Path) -> 
 
     let settings = timing::read(&table, backend)?;
     let nodes = store::read(&table, backend, folder)?;
+    store::require_prefix(&table, backend)?;
     let quorum = store::read_quorum(&table, &nodes)?;
     let start_without_quorum = table.boolean("startWithoutQuorum")?.unwrap_or(false);
     Ok(Config { nodes, settings, quorum, start_without_quorum })

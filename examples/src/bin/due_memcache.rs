@@ -4,7 +4,8 @@
 //! ```sh
 //! # With etc/memcache.toml, on a memcached of its own:
 //! cargo run -p redlock-examples --bin due_memcache
-//! # With a file, as it is:
+//! # With a file, as it is. In development, `init` skips the first 30 s of a new server:
+//! redlock init --yes --config examples/etc/memcache.toml
 //! cargo run -p redlock-examples --bin due_memcache -- examples/etc/memcache.toml
 //! ```
 //!
@@ -36,6 +37,7 @@ async fn main() -> anyhow::Result<()> {
     let text = std::fs::read_to_string(&file)?.replace("127.0.0.1:11211", &server.address());
     let config = Config::from_toml_str(&text, &file)?;
 
-    let locks = config.into_builder()?.build().await?;
+    // This server may grant at once, because nobody holds a lock on it. A service calls `build`.
+    let locks = config.into_builder()?.init().await?;
     due::count(&locks).await
 }

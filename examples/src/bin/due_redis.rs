@@ -4,7 +4,8 @@
 //! ```sh
 //! # With etc/etc.toml, on a Redis of its own:
 //! cargo run -p redlock-examples --bin due_redis
-//! # With a file, as it is:
+//! # With a file, as it is. In development, `init` skips the first 30 s of a new server:
+//! redlock init --yes --config examples/etc/etc.toml
 //! cargo run -p redlock-examples --bin due_redis -- examples/etc/etc.toml
 //! ```
 

@@ -76,9 +76,22 @@ fn due_redis_loads_an_unchanged_file() {
     let text = std::fs::read_to_string(shipped).unwrap().replace("127.0.0.1:6379", &server.address());
     let file = server.directory().join("etc.toml");
     std::fs::write(&file, text).unwrap();
+    drop(client(&[server.admin_url()]).init_blocking().unwrap());
     let ran = succeed(Command::new(env!("CARGO_BIN_EXE_due_redis")).arg(file));
     ran.prints_in_order(&["total   : 100", "counter : 100"]);
     assert!(!ran.stdout.contains("nodes:"), "{}", ran.stdout);
+}
+
+#[test]
+fn due_redis_explains_its_wait_on_a_new_server() {
+    let server = RedisServer::start().unwrap();
+
+    let example = Process::start(on_nodes(env!("CARGO_BIN_EXE_due_redis"), &server.address()));
+    example.wait_for_stderr("is in quarantine for another ");
+    example.wait_for_stderr("In development, `redlock init` skips it");
+
+    drop(client(&[server.admin_url()]).init_blocking().unwrap());
+    example.finish().exits(0).prints_in_order(&["counter : 100"]);
 }
 
 #[test]
@@ -269,6 +282,7 @@ fn due_memcache_loads_a_file_with_both_tables() {
         format!("[lock]\ndefault = \"memcache\"\n{both}").replace("127.0.0.1:11211", &server.address());
     let file = server.directory().join("etc.toml");
     std::fs::write(&file, text).unwrap();
+    drop(client(&[server.url()]).init_blocking().unwrap());
     succeed(Command::new(env!("CARGO_BIN_EXE_due_memcache")).arg(file))
         .prints_in_order(&["total   : 100", "counter : 100"]);
 }
@@ -328,7 +342,11 @@ fn nodes_can_be_given() {
         "quorum: 2 of 3",
         "released",
     ]);
-    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_due_redis"), &addresses[0]))
+
+    // A member of a quorum refuses a client that lists it alone.
+    let single = RedisServer::start().unwrap();
+    drop(client(&[single.admin_url()]).init_blocking().unwrap());
+    succeed(&mut on_nodes(env!("CARGO_BIN_EXE_due_redis"), &single.address()))
         .prints_in_order(&["counter : 100"]);
 
     // The example must not kill servers that it has not started.

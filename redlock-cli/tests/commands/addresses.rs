@@ -16,7 +16,8 @@ fn timeouts() -> String {
 }
 
 fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Command {
-    let config = format!("[lock.redis]\ncluster = true\naddrs = {seeds:?}\n{}", timeouts());
+    let config =
+        format!("[lock.redis]\nprefix = 'redlock'\ncluster = true\naddrs = {seeds:?}\n{}", timeouts());
 
     let mut command = redlock(arguments);
     command.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &config));
@@ -116,8 +117,11 @@ fn master_that_cannot_be_identified_is_reported_as_unknown() {
     let group = RedisSentinels::start().unwrap();
     let sentinel = group.sentinel(0);
     sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
-    let config =
-        format!("[lock.redis]\nmasterName = 'mymaster'\naddrs = ['{}']\n{}", sentinel.address(), timeouts());
+    let config = format!(
+        "[lock.redis]\nprefix = 'redlock'\nmasterName = 'mymaster'\naddrs = ['{}']\n{}",
+        sentinel.address(),
+        timeouts()
+    );
     let mut doctor = redlock(DOCTOR);
     doctor.env("REDLOCK_CONFIG", sandbox.write("sentinel.toml", &config));
     finish(doctor).exits(0).prints("it is unknown whether").prints("+sentinel|master");

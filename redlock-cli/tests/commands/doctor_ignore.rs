@@ -142,8 +142,10 @@ fn merged_findings_keep_their_codes() {
         [MemcachedServer::start().unwrap(), MemcachedServer::options().args(["-M"]).start().unwrap()];
     let addresses = servers.each_ref().map(MemcachedServer::address);
     let sandbox = crate::support::Sandbox::new();
-    let file = sandbox
-        .write("lock.toml", &format!("[lock.memcache]\naddrs = {addresses:?}\nconnectTimeout = '20s'"));
+    let file = sandbox.write(
+        "lock.toml",
+        &format!("[lock.memcache]\nprefix = 'redlock'\naddrs = {addresses:?}\nconnectTimeout = '20s'"),
+    );
 
     let codes = codes(&finish(redlock(["doctor", "--json"]).env("REDLOCK_CONFIG", file)));
 

@@ -119,7 +119,10 @@ fn the_longest_ttl_comes_from_the_file_or_an_option() {
 fn missing_restart_guard_and_zero_ttl_are_refused() {
     let fleet = RedisFleet::start(1).unwrap();
     let sandbox = Sandbox::new();
-    let text = format!("[lock.redis]\naddrs = ['{}']\n", fleet.server(0).address());
+    let text = format!(
+        "[lock.redis]\nprefix = 'redlock'\naddrs = ['{}']\nrestartGuard = false",
+        fleet.server(0).address()
+    );
     let file = sandbox.write("etc.toml", &text);
     let unguarded = redlock(["init", "--yes", "--config", file.to_str().unwrap()]);
     finish(unguarded).exits(78).reports("restartGuard = false");

@@ -12,6 +12,7 @@ mod doctor;
 mod doctor_ignore;
 mod doctor_screen;
 mod doctor_try;
+mod due;
 mod findings;
 mod first_list;
 mod full_directory;

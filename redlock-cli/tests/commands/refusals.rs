@@ -174,6 +174,30 @@ fn assert_file_refused(sandbox: &Sandbox, text: &str, words: &[&str]) {
 }
 
 #[test]
+fn table_without_a_prefix_is_refused() {
+    let sandbox = Sandbox::new();
+    let login = format!("username = 'app'\npassword = '{SECRET}'");
+
+    for table in ["redis", "memcache", "etcd", "zookeeper"] {
+        let setting = format!("[lock.{table}] prefix: ");
+        assert_file_refused(&sandbox, &format!("[lock.{table}]\n{login}"), &[&setting, STOP_FIRST]);
+    }
+    assert_file_refused(&sandbox, "[lock.file]\ndirectory = 'locks'", &["[lock.file] prefix: ", STOP_FIRST]);
+    assert!(!sandbox.path("locks").exists());
+}
+
+#[test]
+fn advised_prefix_shares_the_locks_of_urls() {
+    let sandbox = Sandbox::new();
+    let table = "[lock.file]\ndirectory = 'locks'\nnodeTimeout = '3s'";
+    let rival = |text: &str| finish(redlock(RIVAL).env("REDLOCK_CONFIG", sandbox.write("lock.toml", text)));
+    let _holder = hold(sandbox.run(&[]));
+
+    rival(table).exits(78).reports("Clients with URLs have \"redlock\"");
+    rival(&format!("{table}\nprefix = 'redlock'")).exits(9);
+}
+
+#[test]
 fn login_or_tls_keys_without_a_redis_are_refused() {
     let sandbox = Sandbox::new();
     sandbox.write("file", SECRET);

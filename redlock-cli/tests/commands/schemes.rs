@@ -113,8 +113,9 @@ fn expected_tls_keeps_every_password_off_the_wire() {
     for (scheme, table) in stores() {
         let (address, seen) = recorder();
         let url = format!("{scheme}://app:{PASSWORD}@{address}");
-        let table =
-            format!("[lock.{table}]\naddrs = ['{address}']\nusername = 'app'\npassword = '{PASSWORD}'");
+        let table = format!(
+            "[lock.{table}]\nprefix = 'redlock'\naddrs = ['{address}']\nusername = 'app'\npassword = '{PASSWORD}'"
+        );
 
         let mut jobs = jobs_that_expect_tls(&url, &table, &sandbox, &ca);
         if scheme == "redis" {

@@ -12,7 +12,7 @@ const PERMITTED: &str = "all commands allowed";
 
 fn config(group: &RedisSentinels) -> String {
     format!(
-        "[lock.redis]\naddrs = {:?}\nmasterName = '{}'\nusername = 'locker'\npassword = 'pw'\n\
+        "[lock.redis]\nprefix = 'redlock'\naddrs = {:?}\nmasterName = '{}'\nusername = 'locker'\npassword = 'pw'\n\
          nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'",
         group.sentinel_addresses(),
         RedisSentinels::MASTER_NAME,
@@ -32,6 +32,7 @@ fn missing_wait_permission_is_reported_without_contradiction() {
     let sandbox = Sandbox::new();
     let file = sandbox.write("lock.toml", &config(&group));
     let file = file.to_str().unwrap();
+    finish(redlock(["init", "--yes", "--config", file])).exits(0);
 
     for subcommand in ["run", "elect"] {
         let mut process =
@@ -57,7 +58,7 @@ fn missing_wait_permission_is_reported_without_contradiction() {
 fn with_sentinels(sandbox: &Sandbox, sentinels: &[String], arguments: &[&str]) -> Command {
     let timeouts = format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'");
     let config = format!(
-        "[lock.redis]\nmasterName = 'mymaster'\naddrs = {sentinels:?}\nexpiration = '30s'\n{timeouts}"
+        "[lock.redis]\nprefix = 'redlock'\nmasterName = 'mymaster'\naddrs = {sentinels:?}\nexpiration = '30s'\n{timeouts}"
     );
 
     let mut command = redlock(arguments);
@@ -110,6 +111,7 @@ fn stray_sentinel_stays_out_when_the_majority_dies() {
     let (group, other) = group_with_a_stray();
     let sentinels = group.sentinel_addresses();
     let sandbox = Sandbox::new();
+    finish(with_sentinels(&sandbox, &sentinels, &["init", "--yes"])).exits(0);
 
     let mut holder =
         Process::start(with_sentinels(&sandbox, &sentinels, &["run", "job", "cat"]).stdin(Stdio::piped()));

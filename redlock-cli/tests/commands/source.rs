@@ -38,8 +38,9 @@ fn sentinel_password_comes_from_a_file() {
         steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
     let (sandbox, addrs) = (Sandbox::new(), sentinels.sentinel_addresses());
     let keys = "masterName = 'mymaster'\npassword = 'mast3r'\nsentinelPasswordFile = 'secret'\n\
-                expiration = '30s'\nnodeTimeout = '5s'\nconnectTimeout = '5s'";
-    let config = sandbox.write("lock.toml", &format!("[lock.redis]\naddrs = {addrs:?}\n{keys}"));
+                restartGuard = false\nexpiration = '30s'\nnodeTimeout = '5s'\nconnectTimeout = '5s'";
+    let config =
+        sandbox.write("lock.toml", &format!("[lock.redis]\nprefix = 'redlock'\naddrs = {addrs:?}\n{keys}"));
     let run = || finish(redlock(["run", "a", "true"]).env("REDLOCK_CONFIG", &config));
     run().exits(78).reports("sentinelPasswordFile: cannot use the file");
     sandbox.write("secret", "wr0ng\n");

@@ -162,8 +162,9 @@ fn wrapped_lists_name_the_same_nodes() {
 fn port_in_place_of_a_host_gets_a_warning() {
     let sandbox = Sandbox::new();
     let addrs = "addrs = ['127.0.0.1:7001', '7002']";
-    let cluster = sandbox.write("cluster.toml", &format!("[lock.redis]\n{addrs}"));
-    let sentinels = sandbox.write("sentinels.toml", &format!("[lock.redis]\n{addrs}\nmasterName = 'm'"));
+    let cluster = sandbox.write("cluster.toml", &format!("[lock.redis]\nprefix = 'redlock'\n{addrs}"));
+    let sentinels = sandbox
+        .write("sentinels.toml", &format!("[lock.redis]\nprefix = 'redlock'\n{addrs}\nmasterName = 'm'"));
 
     for source in [
         ["--nodes", "127.0.0.1:7001,7002"],
@@ -213,7 +214,8 @@ fn assert_only_warned(file: &Path, warning: &str, code: &str) {
 #[test]
 fn tilde_within_a_directory_gets_a_warning_and_keeps_its_meaning() {
     let sandbox = Sandbox::new();
-    let file = sandbox.write("lock.toml", "[lock.file]\ndirectory = 'a/~/locks'\nnodeTimeout = '3s'");
+    let file = sandbox
+        .write("lock.toml", "[lock.file]\nprefix = 'redlock'\ndirectory = 'a/~/locks'\nnodeTimeout = '3s'");
 
     assert_only_warned(&file, "has a folder named \"~\"", "suspicious-location");
     assert!(sandbox.path("a/~/locks").is_dir());

@@ -166,7 +166,7 @@ fn scheduled_check_on_sentinel_finds_full_memory_and_an_outage() {
     let group = steady_sentinels(RedisSentinels::start_with(&options).unwrap());
     let sentinels = group.sentinel_addresses();
     let name = RedisSentinels::MASTER_NAME;
-    let table = format!("[lock.redis]\naddrs = {sentinels:?}\nmasterName = {name:?}\nrestartGuard = true");
+    let table = format!("[lock.redis]\naddrs = {sentinels:?}\nmasterName = {name:?}\nprefix = 'redlock'");
     assert_only_accepted_warnings(&table);
 
     nearly_fill_memory(group.master().unwrap());

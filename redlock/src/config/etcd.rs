@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::document::Table;
-use super::{ConfigError, DUE_PREFIX, servers, tls};
+use super::{ConfigError, servers, tls};
 use crate::backend::etcd::{EtcdConfig, EtcdConfigError};
 
 /// Relative paths start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<EtcdConfig, ConfigError> {
-    let mut config = servers::addresses(table, |texts| EtcdConfig::new(texts), position)?.prefix(DUE_PREFIX);
+    let mut config = servers::addresses(table, |texts| EtcdConfig::new(texts), position)?;
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::document::Table;
-use super::{ConfigError, ConfigErrorKind, DUE_PREFIX};
+use super::{ConfigError, ConfigErrorKind};
 use crate::backend::file::FileConfig;
 
 /// A relative directory starts in `folder`.
@@ -15,7 +15,7 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<FileConfig, Confi
             None => table.error(ConfigErrorKind::Incomplete, problem),
         });
     };
-    let mut config = FileConfig::new(directory).prefix(DUE_PREFIX).in_folder(folder);
+    let mut config = FileConfig::new(directory).in_folder(folder);
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;

@@ -1,9 +1,9 @@
-//! Reads `[lock.memcache]`, with the keys and defaults of due.
+//! Reads `[lock.memcache]`, with the keys of due.
 
 use std::path::Path;
 
 use super::document::Table;
-use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, servers, tls};
+use super::{ConfigError, ConfigErrorKind, servers, tls};
 use crate::backend::memcached::{MemcachedConfig, MemcachedConfigError};
 
 /// Reads one server, or several among which the keys are distributed as in due. Relative paths
@@ -14,7 +14,6 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, 
         refuse_guard(table)?;
     }
 
-    config = config.prefix(DUE_PREFIX);
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;

@@ -5,7 +5,7 @@ pub(super) mod nodes;
 use std::path::Path;
 
 use super::document::{Entry, Table};
-use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, access, tls, unused};
+use super::{ConfigError, ConfigErrorKind, access, tls, unused};
 use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Login;
 use crate::backend::common::typos;
@@ -17,7 +17,7 @@ const DUE_HOST: &str = "127.0.0.1";
 /// Reads the nodes of `[lock.redlock]`. Relative paths start in `folder`.
 pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {
     validate_cluster(table)?;
-    let nodes = nodes::read(table, &read_common(table, RedisConfig::DEFAULT_PREFIX, folder)?)?;
+    let nodes = nodes::read(table, &read_common(table, folder)?)?;
     unused::refuse(table, &nodes)?;
     Ok(nodes)
 }
@@ -29,7 +29,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     // repeated, because a repeated acquire may find the lock taken by its own first copy.
     table.get("maxRetries").map(|entry| entry.integer()).transpose()?;
 
-    let common = read_common(table, DUE_PREFIX, folder)?;
+    let common = read_common(table, folder)?;
     validate_cluster(table)?;
     let master_name = table.non_empty("masterName")?;
     let login = sentinel_login(table, master_name.is_some(), folder)?;
@@ -158,8 +158,8 @@ fn parse_address(text: &str) -> Result<RedisConfig, String> {
 }
 
 /// Reads the settings that apply to every Redis in a table. The address is the default of due.
-fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisConfig, ConfigError> {
-    let mut common = RedisConfig::new(DUE_HOST).prefix(prefix);
+fn read_common(table: &Table<'_>, folder: &Path) -> Result<RedisConfig, ConfigError> {
+    let mut common = RedisConfig::new(DUE_HOST);
     if let Some(entry) = table.get("prefix") {
         common = common.prefix(entry.text()?);
         common.validate().map_err(|problem| entry.invalid(problem.to_string()))?;

@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn redis_table_needs_the_redis_feature() {
-        for text in ["[lock.redis]", "[lock.redlock]\nnodes = ['a:1']"] {
+        for text in ["[lock.redis]\nprefix = 'a'", "[lock.redlock]\nnodes = ['a:1']"] {
             let config = Config::from_toml_str(text, Path::new("etc.toml")).unwrap();
             let refused = config.into_builder().unwrap_err();
             assert!(matches!(refused, BuildError::NotBuilt { feature: "redis" }), "{text}: {refused}");

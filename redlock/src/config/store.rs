@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use super::ConfigError;
 use super::document::{Table, is_same_name};
 #[cfg(feature = "etcd")]
 use super::etcd;
@@ -14,6 +13,7 @@ use super::memcache;
 use super::redis;
 #[cfg(feature = "zookeeper")]
 use super::zookeeper;
+use super::{ConfigError, ConfigErrorKind};
 use crate::Quorum;
 use crate::api::builder::NodeConfig;
 
@@ -86,6 +86,20 @@ pub(super) fn read(
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
     super::access::apply_connect_timeout(table, &mut nodes)?;
     Ok(nodes)
+}
+
+/// Fails if a table for one store does not state its prefix. Such a table may share its locks with
+/// due or with clients that have URLs, whose defaults differ, so any default could give two holders.
+pub(super) fn require_prefix(table: &Table<'_>, backend: Backend) -> Result<(), ConfigError> {
+    if matches!(backend, Backend::Redlock | Backend::Memory) || table.get("prefix").is_some() {
+        return Ok(());
+    }
+
+    let problem = "this table needs a prefix, because clients with different ones do not exclude each other. \
+                   Write prefix = \"due:lock\" to keep the locks of clients that run with this file, as due \
+                   does. Clients with URLs have \"redlock\". Any other value than \"due:lock\" moves the locks, \
+                   so stop every client that has this setting first";
+    Err(table.error(ConfigErrorKind::Incomplete, problem).at_key("prefix"))
 }
 
 /// Reads `quorum`, which must suit the nodes.

@@ -35,6 +35,15 @@ fn load(text: &str) -> Result<Config, ConfigError> {
     Config::from_toml_str(text, Path::new("etc.toml"))
 }
 
+/// As [`load`], for a text that ends in a table for one store. That table gets due's prefix.
+fn load_with_prefix(text: &str) -> Result<Config, ConfigError> {
+    load(&with_prefix(text))
+}
+
+fn with_prefix(text: &str) -> String {
+    format!("{text}\nprefix = 'due:lock'")
+}
+
 /// The Redis nodes of a configuration.
 fn redlock(text: &str) -> Vec<RedisConfig> {
     let master = |node| match node {

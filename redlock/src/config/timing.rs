@@ -38,8 +38,7 @@ pub(super) fn defaults(backend: Backend) -> Settings {
         Backend::Redlock => REDLOCK,
         _ => DUE,
     };
-    // Services that use due may share a lock on the same Redis, and they know no quarantine.
-    Settings { restart_guard: backend == Backend::Redlock, ..Settings::new(ttl) }
+    Settings::new(ttl)
 }
 
 /// Reads the settings of a table, and reports the first invalid key.
@@ -62,9 +61,7 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
 /// The default settings, with `expiration` and `maxExpiration` from the table.
 fn read_ttls(table: &Table<'_>, backend: Backend) -> Result<Settings, ConfigError> {
     let mut settings = match table.get("expiration") {
-        Some(entry) => {
-            Settings { restart_guard: defaults(backend).restart_guard, ..Settings::new(ttl(&entry)?) }
-        }
+        Some(entry) => Settings::new(ttl(&entry)?),
         None => defaults(backend),
     };
 

@@ -3,13 +3,12 @@
 use std::path::Path;
 
 use super::document::{Entry, Table};
-use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, servers, tls};
+use super::{ConfigError, ConfigErrorKind, servers, tls};
 use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperConfigError};
 
 /// Relative paths start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<ZooKeeperConfig, ConfigError> {
-    let mut config =
-        servers::addresses(table, |texts| ZooKeeperConfig::new(texts), position)?.prefix(DUE_PREFIX);
+    let mut config = servers::addresses(table, |texts| ZooKeeperConfig::new(texts), position)?;
 
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);

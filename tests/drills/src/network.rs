@@ -156,7 +156,13 @@ impl Network {
 impl Testbed for Network {
     fn configuration(&self) -> String {
         let addresses: Vec<_> = self.servers.iter().map(|server| self.address(server.host)).collect();
-        let table = self.cell.layout.configuration(&addresses) + &self.store.client_settings();
+        let layout = self.cell.layout;
+
+        // A quarantine would hide how soon the clients of a single node recover. Sentinel needs one
+        // to stay safe in a partition.
+        let is_guarded = layout.is_fleet() || layout == Layout::Sentinel;
+        let settings = format!("restartGuard = {is_guarded}\n{}", self.store.client_settings());
+        let table = layout.configuration(&addresses) + &settings;
         if self.cell.has_tls { table.replace("redis://", "rediss://") } else { table }
     }
 

@@ -126,7 +126,9 @@ impl Site {
 
 impl Testbed for Site {
     fn configuration(&self) -> String {
-        self.cell.layout.configuration(&self.route.addresses)
+        // A quarantine would hide how soon the clients of a single node recover.
+        let table = self.cell.layout.configuration(&self.route.addresses);
+        format!("{table}restartGuard = {}", self.cell.layout.is_fleet())
     }
 
     fn sessions(&self) -> Result<Option<Sessions>> {

@@ -9,10 +9,10 @@ use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, lock_keys, 
 use crate::support::{Finished, Sandbox, at, client, finish, fleet, on, redlock};
 use crate::terminal::Terminal;
 
-/// A `[lock.redis]` table for this server, without a prefix.
+/// A `[lock.redis]` table for this server, with due's prefix.
 fn table(server: &RedisServer) -> String {
     format!(
-        "[lock.redis]\naddrs = ['{}']\nexpiration = '30s'\nnodeTimeout = '{NODE_TIMEOUT:?}'\n\
+        "[lock.redis]\nprefix = 'due:lock'\naddrs = ['{}']\nexpiration = '30s'\nnodeTimeout = '{NODE_TIMEOUT:?}'\n\
          connectTimeout = '{CONNECT_TIMEOUT:?}'\n",
         server.address()
     )
@@ -52,8 +52,7 @@ fn url_and_table_point_to_each_other() {
 
     let guard = of_table.lock("job").acquire().unwrap();
     assert_eq!(lock_keys(server), ["due:lock:job"]);
-    let note = "Only the key prefix \"redlock\" was checked. Tables such as [lock.redis] default to \
-                \"due:lock\", so pass --config";
+    let note = "Only the key prefix \"redlock\" was checked. A file can set another one, so pass --config";
     with_url(&["status", "job"]).prints("job: free").prints(note);
     with_url(&["list"]).prints("No lock is held.").prints(note);
     with_url(&["revoke", "job"]).prints("nobody holds the lock").prints(note);
@@ -63,7 +62,7 @@ fn url_and_table_point_to_each_other() {
 
     let _guard = of_url.lock("job").acquire().unwrap();
     assert_eq!(lock_keys(server), ["redlock:job"]);
-    let note = "\"redlock\" in [lock.redlock], as with URLs, and \"due:lock\" in other tables";
+    let note = "Only the file's key prefix was checked. Clients with URLs have the prefix \"redlock\".";
     with_table(&["status", "job"]).prints("job: free").prints(note);
     with_table(&["list"]).prints(note);
     with_table(&["revoke", "job"]).prints(note);

@@ -7,23 +7,26 @@ use crate::support::{Finished, Sandbox, finish, redlock};
 const UNSAFE: &str = "the restart guard is off, so a restart can give a lock a second holder";
 const SAFE: &str = "safe with the restart guard";
 const GUARD: &str = "restartGuard = true";
+const NO_GUARD: &str = "restartGuard = false";
 const JOB: &[&str] = &["run", "-n", "--log", "text", "a", "true"];
 
-/// Runs the command with the table of one store, whose restart guard is off by default.
+/// Runs the command with the table of one store.
 fn run(table: &str, addresses: &[String], settings: &str, arguments: &[&str]) -> Finished {
     let limits = "expiration = '20s'\nnodeTimeout = '5s'\nconnectTimeout = '5s'";
     let sandbox = Sandbox::new();
-    let file =
-        sandbox.write("etc.toml", &format!("[lock.{table}]\naddrs = {addresses:?}\n{limits}\n{settings}\n"));
+    let file = sandbox.write(
+        "etc.toml",
+        &format!("[lock.{table}]\nprefix = 'redlock'\naddrs = {addresses:?}\n{limits}\n{settings}\n"),
+    );
     finish(redlock(arguments).env("REDLOCK_CONFIG", file))
 }
 
 fn assert_guard_is_advised(table: &str, addresses: &[String]) {
-    let job = run(table, addresses, "", JOB).exits(0).reports(UNSAFE).reports(GUARD);
+    let job = run(table, addresses, NO_GUARD, JOB).exits(0).reports(UNSAFE).reports(GUARD);
     assert!(!job.stderr.contains(SAFE), "{job}");
 
     for arguments in [&["doctor"][..], &["doctor", "--json"]] {
-        let doctor = run(table, addresses, "", arguments).prints(UNSAFE);
+        let doctor = run(table, addresses, NO_GUARD, arguments).prints(UNSAFE);
         assert!(!doctor.stdout.contains(SAFE) && !doctor.stdout.contains("guard protects"), "{doctor}");
     }
 
@@ -40,11 +43,11 @@ fn redis_without_the_guard_is_not_called_safe() {
 #[test]
 fn advised_persistence_ends_the_warning() {
     let server = RedisServer::start().unwrap();
-    run("redis", &[server.address()], "", JOB).reports("set appendonly yes and appendfsync always");
+    run("redis", &[server.address()], NO_GUARD, JOB).reports("set appendonly yes and appendfsync always");
 
     let server =
         RedisServer::options().arg("--appendonly", "yes").arg("--appendfsync", "always").start().unwrap();
-    let job = run("redis", &[server.address()], "", JOB).exits(0);
+    let job = run("redis", &[server.address()], NO_GUARD, JOB).exits(0);
     assert!(!job.stderr.contains("restart"), "{job}");
 }
 
@@ -83,7 +86,7 @@ mod memcached {
         let servers = ["-M", "-M", "-F"].map(|flag| MemcachedServer::options().arg(flag).start().unwrap());
         let addresses = servers.each_ref().map(MemcachedServer::address);
 
-        let doctor = run("memcache", &addresses, "", &["doctor"])
+        let doctor = run("memcache", &addresses, NO_GUARD, &["doctor"])
             .prints(&format!("warning  {}\n         a restart loses all locks", addresses.join(",")))
             .prints(&format!("only on {}: evicts items", addresses[2]))
             .prints("second holder: use independent servers, each as a node of its own");
@@ -91,7 +94,7 @@ mod memcached {
             assert!(!doctor.stdout.contains(wrong), "{doctor}");
         }
 
-        let json = run("memcache", &addresses, "", &["doctor", "--json"]);
+        let json = run("memcache", &addresses, NO_GUARD, &["doctor", "--json"]);
         assert_eq!(json.stdout.matches("a restart loses all locks").count(), 1, "{json}");
 
         finish(at(&servers.each_ref().map(MemcachedServer::url), &["doctor"])).prints(SAFE);

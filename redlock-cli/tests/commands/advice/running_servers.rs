@@ -117,7 +117,7 @@ fn sentinels_must_announce_a_reachable_address() {
         }
     };
     let table = format!(
-        "[lock.redis]\naddrs = {:?}\nmasterName = {name:?}\nconnectTimeout = '20s'",
+        "[lock.redis]\nprefix = 'redlock'\naddrs = {:?}\nmasterName = {name:?}\nconnectTimeout = '20s'",
         group.sentinel_addresses()
     );
     let doctor = || finish(redlock(DOCTOR).env("REDLOCK_CONFIG", sandbox.write("lock.toml", &table)));
@@ -164,7 +164,7 @@ fn etcd_that_verifies_clients_needs_a_certificate() {
     let sandbox = Sandbox::new();
     let run = |keys: &str, arguments: &[&str]| {
         let table = format!(
-            "[lock.etcd]\naddrs = {:?}\nconnectTimeout = '20s'\nnodeTimeout = '3s'",
+            "[lock.etcd]\nprefix = 'redlock'\naddrs = {:?}\nconnectTimeout = '20s'\nnodeTimeout = '3s'",
             ensemble.addresses()
         );
         let file = sandbox

@@ -32,13 +32,13 @@ fn short_sessions_need_a_lower_touch_delay() {
     let options = ZooKeeperEnsemble::options().tick(Duration::from_millis(500));
     let ensemble = options.longest_session(Duration::from_secs(10)).start(1).unwrap();
 
-    let ran = with_own_table(&ensemble, "", JOB)
+    let ran = with_own_table(&ensemble, "prefix = 'a'", JOB)
         .exits(78)
         .reports("too short for any lock")
         .reports("lower touchDelay");
     assert!(!ran.stderr.contains("maxExpiration"), "{ran}");
 
-    with_own_table(&ensemble, "touchDelay = '3s'", JOB).exits(0);
+    with_own_table(&ensemble, "prefix = 'a'\ntouchDelay = '3s'", JOB).exits(0);
 }
 
 #[test]
@@ -51,8 +51,7 @@ fn advised_table_has_the_locks_of_a_url_with_a_path() {
     refused.exits(78).reports(&format!("has the same locks with {PREFIX}"));
 
     let _holder = hold(&[url]);
-    let keys = format!("{PREFIX}\nrestartGuard = true");
-    with_own_table(&ensemble, &keys, &["run", "-w", "2", "-E", "9", "a", "true"]).exits(9);
+    with_own_table(&ensemble, PREFIX, &["run", "-w", "2", "-E", "9", "a", "true"]).exits(9);
 }
 
 #[test]

@@ -68,8 +68,10 @@ fn command_receives_the_name_and_a_rising_token() {
         ran.stdout.trim_end().strip_prefix("a b/").unwrap().parse::<u64>().unwrap()
     });
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
-    let file =
-        sandbox.write("etc.toml", "[lock.file]\ndirectory = 'other'\nexpiration = '30s'\nfencing = false\n");
+    let file = sandbox.write(
+        "etc.toml",
+        "[lock.file]\nprefix = 'redlock'\ndirectory = 'other'\nexpiration = '30s'\nfencing = false\n",
+    );
     let mut without_token = redlock(["run", "--config", file.to_str().unwrap(), "a", "-c", print]);
     let ran = finish(without_token.env("REDLOCK_FENCING_TOKEN", "1"));
     assert_eq!(ran.stdout, "a/\n", "the token of an outer lock is removed: {ran}");
@@ -90,7 +92,10 @@ fn stdio_and_arguments_pass_through() {
         ran.reports("redlock: a is held, fencing token").reports("err\n").reports("redlock: released\n");
     assert_eq!(ran.stdout, "out\n");
     // The configuration may come from stdin as well.
-    let text = format!("[lock.file]\ndirectory = {:?}\nexpiration = '30s'\n", sandbox.path("locks"));
+    let text = format!(
+        "[lock.file]\nprefix = 'redlock'\ndirectory = {:?}\nexpiration = '30s'\n",
+        sandbox.path("locks")
+    );
     let file = File::open(sandbox.write("etc.toml", &text)).unwrap();
     finish(redlock(["run", "--config", "/dev/stdin", "a", "true"]).stdin(file)).exits(0);
 }

@@ -12,8 +12,7 @@ use crate::id::Ttl;
 const DUE: &str = include_str!("../due-etc.toml");
 
 fn settings(seconds: u64) -> Settings {
-    let ttl = Ttl::new(Duration::from_secs(seconds)).unwrap();
-    Settings { restart_guard: false, ..Settings::new(ttl) }
+    Settings::new(Ttl::new(Duration::from_secs(seconds)).unwrap())
 }
 
 #[test]
@@ -28,12 +27,39 @@ fn sample_of_the_due_manual_loads_unchanged() {
 }
 
 #[test]
-fn an_empty_table_means_the_defaults_of_due() {
-    let redis = load("[lock.redis]\ndb = 0").unwrap();
+fn a_table_has_the_address_and_ttl_of_due() {
+    let redis = load_with_prefix("[lock.redis]\ndb = 0").unwrap();
     assert_eq!(redis, load(DUE).unwrap());
     let memory = load("[lock.memory]").unwrap();
     assert_eq!(memory.nodes, [NodeConfig::Memory]);
     assert_eq!(memory.settings, settings(3));
+}
+
+#[test]
+fn every_table_has_the_restart_guard() {
+    for backend in Backend::ALL {
+        let place = match backend {
+            Backend::Redlock => "nodes = ['a']",
+            Backend::File => "directory = 'a'",
+            _ => "",
+        };
+
+        for (keys, is_on) in [("", true), ("expiration = '5s'", true), ("restartGuard = false", false)] {
+            let text = format!("[lock.{}]\n{place}\n{keys}", backend.name());
+            assert_eq!(load_with_prefix(&text).unwrap().settings.restart_guard, is_on, "{text}");
+        }
+    }
+}
+
+#[test]
+fn empty_prefix_counts_as_stated() {
+    assert_eq!(redlock("[lock.redis]\nprefix = ''"), [RedisConfig::new("127.0.0.1").prefix("")]);
+}
+
+#[test]
+fn only_the_selected_table_needs_a_prefix() {
+    let config = load_with_prefix("[lock]\ndefault = 'redis'\n[lock.memcache]\n[lock.redis]");
+    assert_eq!(config.unwrap(), load_with_prefix("[lock.redis]").unwrap());
 }
 
 #[test]
@@ -45,7 +71,7 @@ fn windows_line_ends_and_a_byte_order_mark_do_no_harm() {
 #[test]
 fn a_quorum_has_defaults_of_its_own() {
     let config = load("[lock.redlock]\nnodes = ['10.0.0.1:6379']").unwrap();
-    assert_eq!(config.settings, Settings { restart_guard: true, ..settings(10) });
+    assert_eq!(config.settings, settings(10));
     let nodes = redlock("[lock.redlock]\nnodes = ['10.0.0.1:6379']");
     assert_eq!(nodes, [RedisConfig::new("10.0.0.1").prefix("redlock")]);
 }
@@ -80,7 +106,7 @@ fn every_key_reaches_its_setting() {
         waitQueue = false
         fencing = true
         fencingRetention = "2m"
-        restartGuard = true
+        restartGuard = false
         "#,
     );
     let expected = Settings {
@@ -94,7 +120,7 @@ fn every_key_reaches_its_setting() {
         wait_limit: Some(Duration::from_secs(5)),
         renew_limit: Some(Duration::from_secs(86_400)),
         fencing: Some(Duration::from_secs(120)),
-        restart_guard: true,
+        restart_guard: false,
         ..settings(90)
     };
     assert_eq!(timing.unwrap().settings, expected);
@@ -104,7 +130,7 @@ fn every_key_reaches_its_setting() {
 
 /// The node of a `[lock.redis]` table with this text.
 fn redis(text: &str) -> RedisConfig {
-    redlock(&format!("[lock.redis]\n{text}")).remove(0)
+    redlock(&with_prefix(&format!("[lock.redis]\n{text}"))).remove(0)
 }
 
 #[test]
@@ -152,7 +178,7 @@ fn database_in_the_url_overrides_the_table() {
 
 #[test]
 fn fencing_is_on_unless_it_is_switched_off() {
-    let fencing = |text| load(text).unwrap().settings.fencing;
+    let fencing = |text| load_with_prefix(text).unwrap().settings.fencing;
     assert_eq!(fencing("[lock.redis]"), Some(Duration::from_secs(600)));
     assert_eq!(fencing("[lock.redis]\nfencing = true"), Some(Duration::from_secs(600)));
     assert_eq!(fencing("[lock.redis]\nfencing = false\nfencingRetention = '1h'"), None);
@@ -160,26 +186,29 @@ fn fencing_is_on_unless_it_is_switched_off() {
 
 #[test]
 fn a_bare_integer_is_nanoseconds() {
-    assert_eq!(load("[lock.redis]\nexpiration = 3_000_000_000").unwrap(), load("[lock.redis]").unwrap());
+    assert_eq!(
+        load_with_prefix("[lock.redis]\nexpiration = 3_000_000_000").unwrap(),
+        load_with_prefix("[lock.redis]").unwrap()
+    );
 }
 
 #[test]
 fn a_drift_factor_may_be_written_as_an_integer() {
-    let config = load("[lock.redis]\ndriftFactor = 0").unwrap();
+    let config = load_with_prefix("[lock.redis]\ndriftFactor = 0").unwrap();
     assert_eq!(config.settings.drift_factor, DriftFactor::new(0.0).unwrap());
 }
 
 #[test]
 fn retry_limit_below_one_means_unlimited() {
     for retries in ["0", "-1", "-9223372036854775808"] {
-        let config = load(&format!("[lock.redis]\nacquireMaxRetries = {retries}")).unwrap();
+        let config = load_with_prefix(&format!("[lock.redis]\nacquireMaxRetries = {retries}")).unwrap();
         assert_eq!(config.settings.max_retries, None, "{retries}");
     }
 }
 
 #[test]
 fn the_longest_ttl_follows_an_expiration_above_its_default() {
-    let config = load("[lock.redis]\nexpiration = '5m'").unwrap();
+    let config = load_with_prefix("[lock.redis]\nexpiration = '5m'").unwrap();
     assert_eq!(config.settings.max_ttl.get(), Duration::from_secs(300));
 }
 
@@ -192,8 +221,9 @@ fn default_selects_one_table_and_ignores_the_others() {
 
 #[test]
 fn other_tables_of_the_file_belong_to_the_application() {
-    let text = "debug = true\n[log]\nfile = 'x'\n[lock.redis]\n[cache.redis]\naddrs = [1]";
-    assert_eq!(load(text).unwrap(), load("[lock.redis]").unwrap());
+    let text =
+        "debug = true\n[log]\nfile = 'x'\n[lock.redis]\nprefix = 'due:lock'\n[cache.redis]\naddrs = [1]";
+    assert_eq!(load(text).unwrap(), load_with_prefix("[lock.redis]").unwrap());
 }
 
 #[test]
@@ -206,7 +236,9 @@ fn tls_paths_are_relative_to_the_file() {
     let file = folder.path().join("etc.toml");
     std::fs::write(
         &file,
-        format!("[lock.redis]\ncaFile = {absolute:?}\ncertFile = 'cert.pem'\nkeyFile = './key.pem'"),
+        with_prefix(&format!(
+            "[lock.redis]\ncaFile = {absolute:?}\ncertFile = 'cert.pem'\nkeyFile = './key.pem'"
+        )),
     )
     .unwrap();
     let at = |name: &str| folder.path().join(name);
@@ -280,7 +312,8 @@ fn variable_replaces_trust_aof() {
         assert_eq!(trusts(off, Some(value)).unwrap_err(), "REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
     }
 
-    assert!(trusts("[lock.redis]", Some("true")).unwrap_err().contains("it needs restartGuard = true"));
+    let unguarded = with_prefix("[lock.redis]\nrestartGuard = false");
+    assert!(trusts(&unguarded, Some("true")).unwrap_err().contains("it needs restartGuard = true"));
     assert!(trusts("[lock.memory]", Some("true")).is_ok());
 }
 
@@ -316,7 +349,8 @@ fn external_password_applies_to_nodes_without_one() {
             "[lock.redlock]\nnodes = ['redis://u:s3%3Acr%40t@a']\npassword = 's3:cr@t'",
         ),
     ] {
-        assert_eq!(reader.toml_str(apart, Path::new("etc.toml")).unwrap(), load(whole).unwrap(), "{apart}");
+        let config = reader.toml_str(&with_prefix(apart), Path::new("etc.toml")).unwrap();
+        assert_eq!(config, load_with_prefix(whole).unwrap(), "{apart}");
     }
 
     let variables = |name: &str| match name {

@@ -24,7 +24,8 @@ fn read(table: &str, keys: &str) -> Result<(Access, PasswordFile), ConfigError> 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("pw");
     std::fs::write(&path, "hunter2\n").unwrap();
-    let mut config = Config::from_toml_str(&format!("{table}\n{keys}"), &folder.path().join("lock.toml"))?;
+    let text = format!("{table}\nprefix = 'a'\n{keys}");
+    let mut config = Config::from_toml_str(&text, &folder.path().join("lock.toml"))?;
     assert!(!format!("{config:?}").contains("hunter2"));
     Ok((config.nodes[0].access_mut().unwrap().clone(), PasswordFile::new(path)))
 }

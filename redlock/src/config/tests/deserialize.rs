@@ -49,8 +49,11 @@ fn the_sample_of_the_manual_loads() {
 
 #[test]
 fn null_means_not_set() {
-    let config = json(r#"{"lock": {"default": null, "etcd": null, "redis": {"password": null}}}"#);
-    assert_eq!(config.unwrap(), load("[lock.redis]").unwrap());
+    let text = r#"{"lock": {"default": null, "etcd": null, "redis": {"prefix": "a", "password": null}}}"#;
+    assert_eq!(json(text).unwrap(), load("[lock.redis]\nprefix = 'a'").unwrap());
+
+    let error = json(r#"{"lock": {"redis": {"prefix": null}}}"#).unwrap_err();
+    assert!(error.contains("this table needs a prefix"), "{error}");
 }
 
 #[test]
@@ -88,8 +91,8 @@ fn strings_from_variables_stand_for_other_types() {
             "redlock: {nodes: 'a:1,b:1', trust_aof: 'True', fencing: 'no', wait_queue: 0, quorum: ' 2', \
              drift_factor: '0.02', password: '007'}",
         ),
-        ("[lock.redis]\naddrs = ['a:1', 'b:1']", "redis: {addrs: '[a:1 b:1]'}"),
-        ("[lock.etcd]\naddrs = ['a:1', 'b:1']", "etcd: {addrs: 'a:1, b:1'}"),
+        ("[lock.redis]\naddrs = ['a:1', 'b:1']\nprefix = 'p'", "redis: {prefix: p, addrs: '[a:1 b:1]'}"),
+        ("[lock.etcd]\naddrs = ['a:1', 'b:1']\nprefix = 'p'", "etcd: {prefix: p, addrs: 'a:1, b:1'}"),
     ] {
         assert_eq!(yaml(&format!("lock: {{{variables}}}")).unwrap(), load(file).unwrap(), "{variables}");
     }
@@ -146,6 +149,6 @@ fn no_error_shows_a_password() {
 
 #[test]
 fn a_reader_adds_its_password() {
-    let config = Reader::new().password("p").deserialize(serde_json::json!({"redis": {}}));
-    assert_eq!(config.unwrap(), load("[lock.redis]\npassword = 'p'").unwrap());
+    let config = Reader::new().password("p").deserialize(serde_json::json!({"redis": {"prefix": "a"}}));
+    assert_eq!(config.unwrap(), load("[lock.redis]\nprefix = 'a'\npassword = 'p'").unwrap());
 }

@@ -1,6 +1,6 @@
 //! `[lock.etcd]`.
 
-use super::{Config, NodeConfig, load};
+use super::{Config, NodeConfig, load, with_prefix};
 use crate::backend::etcd::{EtcdConfig, TlsFiles};
 
 fn etcd(text: &str) -> EtcdConfig {
@@ -17,16 +17,17 @@ fn refused(text: &str) -> String {
 #[test]
 fn a_table_says_how_to_reach_the_ensemble() {
     let common = |addresses: &[&str]| EtcdConfig::new(addresses).unwrap().prefix("due:lock");
-    assert_eq!(etcd("[lock.etcd]"), common(&["127.0.0.1:2379"]));
+    assert_eq!(etcd(&with_prefix("[lock.etcd]")), common(&["127.0.0.1:2379"]));
     let text = "[lock.etcd]\naddrs = ['a', 'b:7']\nprefix = 'p'\nusername = 'u'\npassword = 'hunter2'\nexpiration = '9s'";
     let config = common(&["a:2379", "b:7"]).prefix("p").username("u").password("hunter2");
     assert_eq!(etcd(text), config);
-    assert_eq!(etcd("[lock.etcd]\nusername = ''\npassword = ''\ncaFile = ''"), common(&["127.0.0.1"]));
+    let unset = with_prefix("[lock.etcd]\nusername = ''\npassword = ''\ncaFile = ''");
+    assert_eq!(etcd(&unset), common(&["127.0.0.1"]));
 
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("ca.pem"), "pem").unwrap();
     let file = folder.path().join("etc.toml");
-    let config = Config::from_toml_str("[lock.etcd]\ncaFile = 'ca.pem'", &file).unwrap();
+    let config = Config::from_toml_str(&with_prefix("[lock.etcd]\ncaFile = 'ca.pem'"), &file).unwrap();
     let files = TlsFiles::platform().ca(folder.path().join("ca.pem"));
     assert_eq!(config.nodes, [NodeConfig::Etcd(Box::new(common(&["127.0.0.1"]).tls(files)))]);
 }

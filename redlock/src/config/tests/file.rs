@@ -13,8 +13,8 @@ fn file(text: &str, origin: &str) -> FileConfig {
 
 #[test]
 fn directory_is_relative_to_the_configuration_file() {
-    let text = "[lock.file]\ndirectory = '/run/lock/orders'";
-    assert_eq!(file(text, "/etc/app/etc.toml"), FileConfig::new("/run/lock/orders").prefix("due:lock"));
+    let text = "[lock.file]\ndirectory = '/run/lock/orders'\nprefix = 'a'";
+    assert_eq!(file(text, "/etc/app/etc.toml"), FileConfig::new("/run/lock/orders").prefix("a"));
     let text = "[lock.file]\ndirectory = 'locks'\nprefix = ''\nexpiration = '5s'";
     assert_eq!(file(text, "/etc/app/etc.toml").directory, Path::new("/etc/app/locks"));
     assert_eq!(file(text, "etc.toml"), FileConfig::new("locks").prefix(""));

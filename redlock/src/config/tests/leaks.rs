@@ -56,7 +56,8 @@ fn a_password_appears_in_no_error_and_in_no_debug_output() {
         "[lock]\ndefault = 'redis://app:hunter2@a:1'",
         "[lock.redlock]\nnodes = ['a:1']\nexpiration = 'redis://app:hunter2@a:1'",
     ] {
-        let printed = printed(&load(text));
+        // A table for one store loads only with a prefix.
+        let printed = printed(&load(text)) + &printed(&load_with_prefix(text));
         assert!(!printed.contains(SECRET), "{text}\n{printed}");
     }
 }

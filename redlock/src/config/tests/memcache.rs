@@ -31,8 +31,8 @@ fn sample_of_the_due_manual_loads_unchanged() {
     assert_eq!(node(DUE), MemcachedConfig::new("127.0.0.1").port(11_211).prefix("due:lock"));
     let config = load(DUE).unwrap();
     assert_eq!(config.settings.ttl.get(), std::time::Duration::from_secs(3));
-    assert!(!config.settings.restart_guard, "a due service knows no quarantine");
-    assert_eq!(load("[lock.memcache]").unwrap(), config, "its defaults are those of due");
+    assert!(config.settings.restart_guard);
+    assert_eq!(load_with_prefix("[lock.memcache]").unwrap(), config, "its defaults are those of due");
 }
 
 #[test]
@@ -58,8 +58,6 @@ fn every_key_reaches_its_setting() {
     let expected = expected.prefix("").login("app", "hunter2").tls(files);
     assert_eq!(config.nodes, [NodeConfig::Memcached(Box::new(expected))]);
     assert!(!format!("{config:?}").contains("hunter2"));
-
-    assert!(load("[lock.memcache]\nrestartGuard = true").unwrap().settings.restart_guard);
 }
 
 #[test]

@@ -79,6 +79,18 @@ fn a_prefix_that_is_too_long_for_redis_is_refused() {
 }
 
 #[test]
+fn a_table_for_one_store_needs_a_prefix() {
+    for text in
+        ["[lock.redis]", "[lock.memcache]", "[lock.etcd]", "[lock.zookeeper]", "[lock.file]\ndirectory = 'a'"]
+    {
+        let error = load(text).unwrap_err();
+
+        assert_eq!((error.kind(), error.key()), (ConfigErrorKind::Incomplete, Some("prefix")), "{text}");
+        assert!(error.to_string().contains("Write prefix = \"due:lock\""), "{error}");
+    }
+}
+
+#[test]
 fn a_value_of_the_wrong_type_is_named_with_both_types() {
     for (setting, message) in [
         ("prefix = 3", "prefix: found an integer, expected a string"),
@@ -107,7 +119,7 @@ fn a_value_of_the_wrong_type_is_named_with_both_types() {
 #[test]
 fn trust_aof_needs_the_restart_guard() {
     check(
-        "[lock.redis]\ntrustAof = true",
+        "[lock.redis]\ntrustAof = true\nrestartGuard = false",
         ConfigErrorKind::InvalidValue,
         "etc.toml:2: [lock.redis] trustAof: it needs restartGuard = true",
     );
@@ -240,8 +252,8 @@ fn cluster_refuses_the_restart_guard() {
         "etc.toml:3: [lock.redis] restartGuard: several addrs are treated as a Redis Cluster, which cannot have a \
          restart guard; expected false, one address, or independent masters in [lock.redlock]",
     );
-    assert!(load(&format!("{text} false")).is_ok());
-    assert!(load(&format!("{text} true\nmasterName = 'm'")).is_ok());
+    assert!(load_with_prefix(&format!("{text} false")).is_ok());
+    assert!(load_with_prefix(&format!("{text} true\nmasterName = 'm'")).is_ok());
 }
 
 #[test]

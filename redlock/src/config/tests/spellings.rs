@@ -62,7 +62,7 @@ fn integer_that_is_too_short_gets_advice_on_its_unit() {
         let error = load(&format!("[lock.{table}]\n{key} = 25000")).unwrap_err().to_string();
 
         assert!(error.contains("means nanoseconds, so add a unit, as in \"25000ms\""), "{error}");
-        load(&format!("[lock.{table}]\n{key} = \"25000ms\"")).unwrap();
+        load_with_prefix(&format!("[lock.{table}]\n{key} = \"25000ms\"")).unwrap();
     }
 }
 

@@ -90,7 +90,7 @@ fn access_variables_equal_their_keys() {
 #[test]
 fn other_settings_override_access_variables() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, "[lock.redis]\npassword = 'pw'").unwrap();
+    std::fs::write(&file, "[lock.redis]\nprefix = 'a'\npassword = 'pw'").unwrap();
     let path = format!("{}\r", file.path().display());
     let all = [("PASSWORD_FILE", "missing"), ("USERNAME", "u"), ("CA_FILE", "missing")];
     for (given, added) in [

@@ -19,8 +19,11 @@ fn check(text: &str, message: &str) {
 }
 
 #[test]
-fn an_empty_table_means_the_ensemble_on_this_machine() {
-    assert_eq!(zookeeper(""), ZooKeeperConfig::new(["127.0.0.1:2181"]).unwrap().prefix("due:lock"));
+fn a_table_without_addresses_means_the_ensemble_on_this_machine() {
+    assert_eq!(
+        zookeeper("prefix = 'due:lock'"),
+        ZooKeeperConfig::new(["127.0.0.1:2181"]).unwrap().prefix("due:lock")
+    );
 }
 
 #[test]
@@ -41,7 +44,7 @@ fn tls_paths_are_relative_to_the_file() {
         std::fs::write(directory.path().join(file), "").unwrap();
     }
     let text = "[lock.zookeeper]\ncaFile = 'ca.pem'\ncertFile = 'client.pem'\nkeyFile = 'client.key'";
-    let config = Config::from_toml_str(text, &directory.path().join("etc.toml")).unwrap();
+    let config = Config::from_toml_str(&with_prefix(text), &directory.path().join("etc.toml")).unwrap();
     let path = |file| directory.path().join(file);
     let expected = ZooKeeperConfig::new(["127.0.0.1"]).unwrap().prefix("due:lock").ca_file(path("ca.pem"));
     let expected = expected.client_certificate(path("client.pem"), path("client.key"));

@@ -16,11 +16,11 @@ const REDLOCK: &str = "[lock.redlock]\nnodes = ['a']\n";
 /// A minimal configuration for each table.
 const TABLES: [&str; 7] = [
     REDLOCK,
-    "[lock.redis]\n",
-    "[lock.memcache]\n",
-    "[lock.etcd]\n",
-    "[lock.zookeeper]\n",
-    "[lock.file]\ndirectory = '/run/lock/a'\n",
+    "[lock.redis]\nprefix = 'a'\n",
+    "[lock.memcache]\nprefix = 'a'\n",
+    "[lock.etcd]\nprefix = 'a'\n",
+    "[lock.zookeeper]\nprefix = 'a'\n",
+    "[lock.file]\nprefix = 'a'\ndirectory = '/run/lock/a'\n",
     "[lock.memory]\n",
 ];
 
@@ -39,17 +39,10 @@ fn common_rows(page: &str) -> Vec<Vec<&str>> {
     heads.into_iter().flat_map(|head| markdown::table(page, head)).collect()
 }
 
-/// A key whose default depends on the table.
-struct TwoDefaults<'a> {
-    key: &'a str,
-    with_urls: &'a str,
-    single_store: &'a str,
-}
-
-fn two_defaults(page: &str) -> Vec<TwoDefaults<'_>> {
-    let rows = markdown::table(page, "| key | with URLs |").into_iter();
-    let values = rows.map(|row| [0, 1, 2].map(|column| row[column].trim_matches('`')));
-    values.map(|[key, with_urls, single_store]| TwoDefaults { key, with_urls, single_store }).collect()
+/// The default `expiration` in the tables for a single store, as their page states it.
+fn single_store_ttl(page: &str) -> &str {
+    let (_, rest) = page.split_once("`expiration` defaults to ").unwrap();
+    code(rest).next().unwrap()
 }
 
 /// Requires that setting the key to this value changes nothing. Returns `false` if the table has no
@@ -93,34 +86,13 @@ fn each_single_store_has_a_sample_with_the_defaults_of_urls() {
         let table = sample.lines().next().unwrap();
         sampled.insert(table);
 
-        for TwoDefaults { key, with_urls, .. } in two_defaults(&page) {
-            let line = format!("{key} = {with_urls}\n");
-            // Locks in memory meet neither another client nor a restart.
-            let is_needless = table == "[lock.memory]" && key != "expiration";
-            let is_refused = || {
-                let refused = Config::from_toml_str(&format!("{sample}{line}"), &folder.path().join("a"));
-                refused.is_err_and(|error| error.to_string().contains("Cluster"))
-            };
-            assert!(sample.contains(&line) || is_needless || is_refused(), "{sample}lacks {line}");
-        }
+        // Locks in memory meet no other client.
+        assert!(sample.contains("prefix = \"redlock\"\n") || table == "[lock.memory]", "{sample}");
+        assert!(sample.contains("expiration = \"10s\"\n"), "{sample}");
     }
 
     let single_stores = TABLES.into_iter().filter(|table| *table != REDLOCK);
     assert_eq!(sampled, single_stores.filter_map(|table| table.lines().next()).collect());
-}
-
-/// Clients with different prefixes do not exclude each other, and an etcd role covers only one.
-#[test]
-fn pages_name_both_default_prefixes() {
-    let page = store_tables();
-    let prefix = two_defaults(&page).into_iter().find(|row| row.key == "prefix").unwrap();
-    let [with_urls, single_store] =
-        [prefix.with_urls, prefix.single_store].map(|prefix| format!("`{}:`", prefix.trim_matches('"')));
-
-    let main_page = configuration();
-    let role = main_page.lines().find(|line| line.starts_with("| etcd, user |")).unwrap();
-    assert!(role.contains(&with_urls), "{role}");
-    assert!(page.contains(&format!("etcd role must then cover {single_store}")));
 }
 
 #[test]
@@ -148,18 +120,16 @@ fn every_key_is_described_once() {
 fn every_default_is_what_the_pages_say() {
     let main_page = configuration();
     let page = store_tables();
-    let differing = two_defaults(&page);
     let mut compared = 0;
 
     for table in TABLES {
-        for row in &differing {
-            let value = if table == REDLOCK { row.with_urls } else { row.single_store };
-            assert!(compare_default(table, row.key, value), "{table}{}", row.key);
+        if table != REDLOCK {
+            assert!(compare_default(table, "expiration", single_store_ttl(&page)), "{table}");
         }
 
         for row in common_rows(&main_page) {
             let key = row[0].trim_matches('`');
-            if table != REDLOCK && differing.iter().any(|row| row.key == key) {
+            if table != REDLOCK && ["prefix", "expiration"].contains(&key) {
                 continue;
             }
 

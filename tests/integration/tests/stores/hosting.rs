@@ -41,7 +41,8 @@ const AZURE_CACHE: Service = Service {
 const UPSTASH: Service = Service { info: &[("run_id", "")], set_repl: "nil", ..REDIS };
 const DRAGONFLY: Service = Service { has_numeric_time: true, ..UPSTASH };
 
-const GUARD: &str = "restartGuard = true";
+const NO_GUARD: &str = "restartGuard = false";
+const AS_CLUSTER: &str = "cluster = true\nrestartGuard = false";
 
 /// The result, with a text that the report or the error must contain.
 enum Expected {
@@ -62,29 +63,30 @@ macro_rules! cases {
 cases! {
     elasticache_is_refused_as_delivered: ELASTICACHE, "" => Refused("allowEviction = true");
     elasticache_works_with_noeviction:
-        Service { policy: "noeviction", ..ELASTICACHE }, GUARD => Works("evicts nothing");
+        Service { policy: "noeviction", ..ELASTICACHE }, "" => Works("evicts nothing");
     elasticache_works_with_eviction_allowed: ELASTICACHE, "allowEviction = true" => Works("second holder");
-    cluster_mode_needs_its_key: CLUSTER, "" => Refused("cluster = true");
-    cluster_mode_needs_its_key_with_the_guard: CLUSTER, GUARD => Refused("cluster = true");
-    cluster_mode_works_by_one_endpoint: CLUSTER, "cluster = true" => Works("no restart guard");
-    memorydb_works: Service { info: UPSTASH.info, ..CLUSTER }, "cluster = true" => Works("no run_id");
+    cluster_mode_needs_its_key: CLUSTER, NO_GUARD => Refused("cluster = true");
+    cluster_mode_needs_its_key_with_the_guard: CLUSTER, "" => Refused("cluster = true");
+    cluster_mode_works_by_one_endpoint: CLUSTER, AS_CLUSTER => Works("no restart guard");
+    memorydb_works: Service { info: UPSTASH.info, ..CLUSTER }, AS_CLUSTER => Works("no run_id");
     elasticache_serverless_is_refused:
-        Service { forbidden_in_scripts: "TIME", ..CLUSTER }, "cluster = true" => Refused("need TIME");
+        Service { forbidden_in_scripts: "TIME", ..CLUSTER }, AS_CLUSTER => Refused("need TIME");
     redis_5_is_refused: Service { info: &[("redis_version", "5.0.14")], ..REDIS }, "" => Refused("6.0 or later");
-    redis_6_0_works: REDIS_6_0, GUARD => Works("6.0.16");
-    azure_cache_is_refused_as_delivered: AZURE_CACHE, "" => Refused("volatile-lru");
-    azure_cache_is_refused_with_the_guard: AZURE_CACHE, GUARD => Refused("restartGuard = false");
+    redis_6_0_works: REDIS_6_0, "" => Works("6.0.16");
+    azure_cache_is_refused_as_delivered: AZURE_CACHE, NO_GUARD => Refused("volatile-lru");
+    azure_cache_is_refused_with_the_guard: AZURE_CACHE, "" => Refused("restartGuard = false");
     azure_cache_works_with_noeviction:
-        Service { policy: "noeviction", ..AZURE_CACHE }, "" => Works("no master_replid");
-    azure_managed_is_refused_as_delivered: AZURE_MANAGED, "" => Refused("volatile-lru");
-    azure_managed_works_with_eviction_allowed: AZURE_MANAGED, "allowEviction = true" => Works("second holder");
-    redis_cloud_works_without_the_guard: REDIS_CLOUD, "" => Works("does not report its eviction policy");
-    redis_cloud_is_refused_with_the_guard: REDIS_CLOUD, GUARD => Refused("no master_replid");
+        Service { policy: "noeviction", ..AZURE_CACHE }, NO_GUARD => Works("no master_replid");
+    azure_managed_is_refused_as_delivered: AZURE_MANAGED, NO_GUARD => Refused("volatile-lru");
+    azure_managed_works_with_eviction_allowed:
+        AZURE_MANAGED, "restartGuard = false\nallowEviction = true" => Works("second holder");
+    redis_cloud_works_without_the_guard: REDIS_CLOUD, NO_GUARD => Works("does not report its eviction policy");
+    redis_cloud_is_refused_with_the_guard: REDIS_CLOUD, "" => Refused("no master_replid");
     memorystore_works_with_eviction_allowed:
-        MEMORYSTORE, "restartGuard = true\nallowEviction = true" => Works("second holder");
-    upstash_works_without_the_guard: UPSTASH, "" => Works("no run_id");
-    upstash_is_refused_with_the_guard: UPSTASH, GUARD => Refused("restartGuard = false");
-    dragonfly_works_without_the_guard: DRAGONFLY, "" => Works("no run_id");
+        MEMORYSTORE, "allowEviction = true" => Works("second holder");
+    upstash_works_without_the_guard: UPSTASH, NO_GUARD => Works("no run_id");
+    upstash_is_refused_with_the_guard: UPSTASH, "" => Refused("restartGuard = false");
+    dragonfly_works_without_the_guard: DRAGONFLY, NO_GUARD => Works("no run_id");
     keydb_active_replica_is_refused:
         Service { info: &[("role", "active-replica")], ..REDIS }, "" => Refused("KeyDB");
     kvrocks_is_refused:
@@ -93,7 +95,7 @@ cases! {
     garnet_is_refused: Service { info: &[("garnet_version", "1.0.80")], ..REDIS }, "" => Refused("Garnet");
     envoy_is_refused: Service { unknown_commands: &["INFO", "SCRIPT"], ..REDIS }, "" => Refused("INFO");
     a_sharding_proxy_is_refused_with_the_guard:
-        Service { is_sharded: true, ..REDIS }, GUARD => Refused("restartGuard = false");
+        Service { is_sharded: true, ..REDIS }, "" => Refused("restartGuard = false");
     a_server_without_cmsgpack_is_refused:
         Service { forbidden_in_scripts: "cmsgpack", ..REDIS }, "" => Refused("cmsgpack");
     a_server_without_evalsha_is_refused:
@@ -103,7 +105,7 @@ cases! {
 #[test]
 fn cluster_mode_is_refused_on_a_single_server() {
     let server = RedisServer::start().unwrap();
-    check(configured(&server.address(), "cluster = true"), &Refused("not a member"));
+    check(configured(&server.address(), AS_CLUSTER), &Refused("not a member"));
 }
 
 #[test]
@@ -174,7 +176,7 @@ fn one_url_reaches_all_masters_of_a_cluster() {
 #[test]
 fn a_cluster_that_is_down_is_not_ready() {
     let cluster = RedisCluster::start(1).unwrap();
-    let locks = block_on(configured(&cluster.addresses()[0], "cluster = true").build()).unwrap();
+    let locks = block_on(configured(&cluster.addresses()[0], AS_CLUSTER).build()).unwrap();
     cluster.master(0).command(&["CLUSTER", "DELSLOTS", "0"]).unwrap();
     eventually("the report names the outage", || {
         let report = block_on(locks.preflight());
@@ -196,7 +198,7 @@ fn keys_that_contradict_cluster_are_refused() {
 }
 
 fn configured(address: &str, settings: &str) -> LocksBuilder {
-    let text = format!("[lock.redis]\naddrs = ['{address}']\n{settings}");
+    let text = format!("[lock.redis]\naddrs = ['{address}']\nprefix = 'redlock'\n{settings}");
     with_timeouts(Config::from_toml_str(&text, Path::new("etc.toml")).unwrap().into_builder().unwrap())
 }
 

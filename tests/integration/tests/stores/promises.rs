@@ -108,16 +108,17 @@ macro_rules! test_stores {
 
 test_stores! {
     of_three_redis: THREE_REDIS,
-    of_one_guarded_redis: ONE_GUARDED_REDIS,
+    of_one_redis: ONE_REDIS,
+    of_sentinel: SENTINEL,
     of_three_memcached: THREE_MEMCACHED,
+    of_one_memcached: ONE_MEMCACHED,
     #[cfg(feature = "etcd")]
     of_etcd: ETCD,
     of_zookeeper: ZOOKEEPER,
     of_directory: DIRECTORY,
-    of_one_redis: ONE_REDIS,
-    of_sentinel: SENTINEL,
     of_cluster: CLUSTER,
-    of_one_memcached: ONE_MEMCACHED,
+    of_unguarded_redis: UNGUARDED_REDIS,
+    of_unguarded_memcached: UNGUARDED_MEMCACHED,
 }
 
 fn check(store: &'static Store, tier: Tier, side_by_side: &[Promise], in_turn: &[&[Promise]]) {

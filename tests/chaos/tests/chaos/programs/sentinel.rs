@@ -32,7 +32,7 @@ fn redlock_run_passes_a_failover() {
 #[ignore = "second tier: needs real time"]
 fn redlock_run_passes_a_switchover_without_the_restart_guard() {
     built("redlock");
-    let job = r#"grep -v restartGuard "$REDLOCK_CONFIG" >$$.toml
+    let job = r#"sed 's/restartGuard = true/restartGuard = false/' "$REDLOCK_CONFIG" >$$.toml
         exec redlock run --config $$.toml job -- redlock-chaos hold job -- sleep 4"#;
     let options = format!("{OPTIONS} --faults switchover --ttl 1s --until-handovers 2");
     let result = Run::start(&options, &["sh", "-c", job], &[]).expect(0, "passed");

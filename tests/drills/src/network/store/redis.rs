@@ -70,10 +70,6 @@ impl Store for Sentinel {
         SENTINEL_PORT
     }
 
-    fn client_settings(&self) -> String {
-        "restartGuard = true".to_owned()
-    }
-
     fn quarantines_successor(&self) -> bool {
         true
     }

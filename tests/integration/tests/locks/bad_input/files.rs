@@ -49,7 +49,7 @@ fn a_file_of_due_locks_as_due_does() {
         server.address()
     ));
     let builder = Config::from_file(&path).unwrap().into_builder().unwrap();
-    let locks = block_on(with_timeouts(builder).build()).unwrap();
+    let locks = block_on(with_timeouts(builder).init()).unwrap();
     let guard = block_on(locks.lock("order:7").acquire()).unwrap();
     assert_eq!(lock_keys(&server), ["due:lock:order:7"]);
     assert_eq!(server.command(&["TYPE", "due:lock:order:7"]).unwrap().text(), Some("string"));

@@ -47,7 +47,10 @@ fn the_file_can_allow_a_start_without_quorum() {
     let server = RedisServer::start().unwrap();
     server.kill();
     let builder = |allowed: bool| {
-        let text = format!("[lock.redis]\naddrs = ['{}']\nstartWithoutQuorum = {allowed}", server.address());
+        let text = format!(
+            "[lock.redis]\naddrs = ['{}']\nprefix = 'a'\nrestartGuard = false\nstartWithoutQuorum = {allowed}",
+            server.address()
+        );
         Config::from_toml_str(&text, "lock.toml".as_ref()).unwrap().into_builder().unwrap()
     };
     assert!(matches!(refused(builder(false)), BuildError::NoQuorum { .. }));
@@ -214,7 +217,7 @@ fn builder_prefix_that_differs_from_a_nodes_own_is_refused() {
     let server = RedisServer::start().unwrap();
     let config = RedisConfig::from_url(&server.admin_url()).unwrap();
     let file = Config::from_toml_str(
-        &format!("[lock.redis]\naddrs = ['{}']", server.address()),
+        &format!("[lock.redis]\naddrs = ['{}']\nprefix = 'due:lock'", server.address()),
         "etc.toml".as_ref(),
     );
 

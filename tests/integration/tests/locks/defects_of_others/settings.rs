@@ -20,8 +20,8 @@ fn invalid_duration_is_refused_in_every_key() {
     for (table, keys) in config_keys::by_table(|text| load(text).unwrap_err().to_string()) {
         let required = match table.as_str() {
             "[lock.redlock]" => "nodes = ['a']",
-            "[lock.file]" => "directory = '/run/lock/a'",
-            _ => "",
+            "[lock.file]" => "directory = '/run/lock/a'\nprefix = 'a'",
+            _ => "prefix = 'a'",
         };
         let set = |key: &str, value: &str| load(&format!("{table}\n{key} = {value}\n{required}"));
 
@@ -74,7 +74,8 @@ fn unusable_tls_files_fail_without_a_plain_text_fallback() {
         ("certFile = 'client.crt'\nkeyFile = 'client.key'", "TLS"),
     ] {
         let file = files.path("etc.toml");
-        fs::write(&file, format!("[lock.redis]\naddrs = [\"{}\"]\n{lines}", server.address())).unwrap();
+        fs::write(&file, format!("[lock.redis]\nprefix = 'a'\naddrs = [\"{}\"]\n{lines}", server.address()))
+            .unwrap();
         let config = Config::from_file(&file).map_err(BuildError::from);
         let error =
             config.and_then(|config| with_timeouts(config.into_builder()?).build_blocking()).unwrap_err();

@@ -100,12 +100,16 @@ fn configuration(witness: &Witness, fleet: &RedisFleet) {
         format!("[lock.redlock]\nnodes = ['{url}']\npassword = '{PASSWORD}"),
         format!("[lock.redlock]\nnodes = ['{url}']\npasword = '{PASSWORD}'"),
         format!("[lock.redlock]\nnodes = ['{url}']\nexpiration = '3 parsecs'\npassword = '{PASSWORD}'"),
-        format!("[lock.redis]\naddrs = ['keeper:{PASSWORD}@{address}']"),
-        format!("[lock.redis]\naddrs = ['{address}']\nusername = 'keeper'\npassword = 7 # {PASSWORD}"),
-        format!("[lock.redis]\npassword = '{PASSWORD}'\ncaFile = 'missing.pem'"),
-        format!("[lock.redis]\npassword = '{PASSWORD}'\ncertFile = 'client.key'\nkeyFile = 'client.key'"),
-        format!("[lock.redis]\npassword = '{PASSWORD}'\ncaFile = 'client.key'"),
-        format!("[lock.redis]\npassword = '{PASSWORD}'\nkeyFile = 'client.key'"),
+        format!("[lock.redis]\nprefix = 'a'\naddrs = ['keeper:{PASSWORD}@{address}']"),
+        format!(
+            "[lock.redis]\nprefix = 'a'\naddrs = ['{address}']\nusername = 'keeper'\npassword = 7 # {PASSWORD}"
+        ),
+        format!("[lock.redis]\nprefix = 'a'\npassword = '{PASSWORD}'\ncaFile = 'missing.pem'"),
+        format!(
+            "[lock.redis]\nprefix = 'a'\npassword = '{PASSWORD}'\ncertFile = 'client.key'\nkeyFile = 'client.key'"
+        ),
+        format!("[lock.redis]\nprefix = 'a'\npassword = '{PASSWORD}'\ncaFile = 'client.key'"),
+        format!("[lock.redis]\nprefix = 'a'\npassword = '{PASSWORD}'\nkeyFile = 'client.key'"),
     ] {
         fs::write(&file, &text).unwrap();
         let built = Config::from_file(&file).map_err(BuildError::from).and_then(|config| {
@@ -114,7 +118,9 @@ fn configuration(witness: &Witness, fleet: &RedisFleet) {
         });
         witness.error(built);
     }
-    let good = format!("[lock.redis]\naddrs = ['{address}']\nusername = 'keeper'\npassword = '{PASSWORD}'\n");
+    let good = format!(
+        "[lock.redis]\nprefix = 'a'\naddrs = ['{address}']\nusername = 'keeper'\npassword = '{PASSWORD}'\n"
+    );
     let config = Config::from_toml_str(&good, &file).unwrap();
     witness.hear(&config);
     witness.hear(&config.into_builder().unwrap());

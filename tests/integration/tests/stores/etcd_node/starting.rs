@@ -30,7 +30,7 @@ fn idle_client_notices_an_emptied_ensemble() {
     let [old, new] = start_with_equal_ids();
     let network = gateways(&old.addresses());
 
-    // The restart guard has probes of its own, and `[lock.etcd]` leaves it off.
+    // The restart guard has probes of its own, which this client must do without.
     let builder = patient().nodes([url(&network.reached_at(0))]).restart_guard(false);
     let locks = block_on(builder.max_ttl(LONG).build()).unwrap();
     block_on(block_on(locks.lock("job").acquire()).unwrap().release()).unwrap();

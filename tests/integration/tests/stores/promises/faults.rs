@@ -47,7 +47,14 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
 
         let after = next_token(&fixture.client(), name);
         assert!(before < after, "token {after} follows {before}");
-        assert!(after < next_token(&old_client, name));
+
+        // The restart guard of a directory stops only the clients that had the old one open.
+        if fixture.store.is_guarded && survival == Survival::Lost {
+            let error = old_client.lock(name).try_acquire().unwrap_err();
+            assert!(error.to_string().contains("quarantine"), "{error}");
+        } else {
+            assert!(after < next_token(&old_client, name));
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use redlock::blocking::{LockGuard, Locks};
 use redlock::config::Config;
 use redlock::{AcquireError, FencingToken, Instant, LocksBuilder};
 use redlock_testkit::child::Process;
-use redlock_testkit::servers::{Layout, Options, Servers};
+use redlock_testkit::servers::{Options, Servers};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, SHORT_TTL};
 use tempfile::TempDir;
 
@@ -42,8 +42,10 @@ impl Fixture {
         let ensemble_size = if tier == Tier::First { 1 } else { 3 };
         let servers = Options { ensemble_size, ..Options::default() }.start(store.layout).unwrap();
 
-        let configured_as = if store.is_quorum_of_one { Layout::ThreeRedis } else { store.layout };
-        let mut config = configured_as.configuration(&servers.addresses());
+        let mut config = store.layout.configuration(&servers.addresses()) + "prefix = \"redlock\"\n";
+        if !store.is_guarded {
+            config += "restartGuard = false\n";
+        }
         if tier == Tier::First {
             config += &format!("nodeTimeout = \"{NODE_TIMEOUT:?}\"\nexpiration = \"{SHORT_TTL:?}\"\n");
         }

@@ -12,7 +12,7 @@ const NOT_APPLICABLE: &str = "n/a";
 
 #[test]
 fn table_of_promises_matches_the_tests() {
-    let tested: Vec<_> = ALL_STORES.iter().copied().map(row_of).collect();
+    let tested: Vec<_> = ALL_STORES.iter().copied().filter(|store| store.is_guarded).map(row_of).collect();
     assert_eq!(table(PAGE, "| store | can a restart "), tested);
 }
 

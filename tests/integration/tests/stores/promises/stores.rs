@@ -5,11 +5,11 @@ use std::time::Duration;
 use redlock_testkit::servers::Layout;
 
 pub(super) struct Store {
-    /// Its row in the manual's table of promises.
+    /// Its row in the manual's table of promises, if it has the restart guard.
     pub(super) name: &'static str,
     pub(super) layout: Layout,
-    /// Whether clients list this single Redis in `[lock.redlock]`, instead of using its own table.
-    pub(super) is_quorum_of_one: bool,
+    /// Whether clients keep the default of `restartGuard`.
+    pub(super) is_guarded: bool,
     pub(super) features: Features,
     /// All servers restart. `None` if there are none.
     pub(super) restart: Option<Survival>,
@@ -65,7 +65,7 @@ const WITHOUT_QUEUE: Features = Features { shares: false, queues: false, ..ALL_F
 pub(super) const THREE_REDIS: Store = Store {
     name: "three Redis",
     layout: Layout::ThreeRedis,
-    is_quorum_of_one: false,
+    is_guarded: true,
     features: ALL_FEATURES,
     restart: Some(Survival::Guarded),
     flush: Some(Survival::Guarded),
@@ -75,31 +75,30 @@ pub(super) const THREE_REDIS: Store = Store {
     clock_error: Duration::ZERO,
 };
 
-pub(super) const ONE_GUARDED_REDIS: Store =
-    Store { name: "one Redis", layout: Layout::OneRedis, is_quorum_of_one: true, ..THREE_REDIS };
+pub(super) const ONE_REDIS: Store = Store { name: "one Redis", layout: Layout::OneRedis, ..THREE_REDIS };
 
-pub(super) const ONE_REDIS: Store = Store {
+pub(super) const SENTINEL: Store = Store { name: "Sentinel", layout: Layout::Sentinel, ..THREE_REDIS };
+
+pub(super) const UNGUARDED_REDIS: Store = Store {
     name: "one Redis, unguarded",
     layout: Layout::OneRedis,
+    is_guarded: false,
     restart: Some(Survival::Restored),
     // Without a marker, a flush looks like the deletion of one key.
     flush: Some(Survival::Lost),
     ..THREE_REDIS
 };
 
-pub(super) const SENTINEL: Store =
-    Store { name: "Sentinel, unguarded", layout: Layout::Sentinel, ..ONE_REDIS };
-
 pub(super) const CLUSTER: Store = Store {
     name: "Cluster",
     layout: Layout::Cluster,
     // No single process stands for the data of a Cluster.
     restart: Some(Survival::Lost),
-    ..ONE_REDIS
+    ..UNGUARDED_REDIS
 };
 
 pub(super) const ONE_MEMCACHED: Store = Store {
-    name: "one memcached, unguarded",
+    name: "one memcached",
     layout: Layout::OneMemcached,
     features: Features { column: "memcached", notifies: false, lists: false, ..WITHOUT_QUEUE },
     rounding: Duration::from_secs(3),
@@ -108,14 +107,15 @@ pub(super) const ONE_MEMCACHED: Store = Store {
     ..ONE_REDIS
 };
 
-pub(super) const THREE_MEMCACHED: Store = Store {
-    name: "three memcached",
-    layout: Layout::ThreeMemcached,
-    features: ONE_MEMCACHED.features,
-    rounding: ONE_MEMCACHED.rounding,
-    revoked_rounding: ONE_MEMCACHED.revoked_rounding,
-    clock_error: ONE_MEMCACHED.clock_error,
-    ..THREE_REDIS
+pub(super) const THREE_MEMCACHED: Store =
+    Store { name: "three memcached", layout: Layout::ThreeMemcached, ..ONE_MEMCACHED };
+
+pub(super) const UNGUARDED_MEMCACHED: Store = Store {
+    name: "one memcached, unguarded",
+    is_guarded: false,
+    restart: UNGUARDED_REDIS.restart,
+    flush: UNGUARDED_REDIS.flush,
+    ..ONE_MEMCACHED
 };
 
 pub(super) const ETCD: Store = Store {

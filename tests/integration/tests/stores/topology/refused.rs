@@ -19,7 +19,7 @@ fn configured(text: &str) -> Result<Locks, BuildError> {
 fn independent_masters_are_refused_with_advice() {
     let fleet = RedisFleet::start(2).unwrap();
     let addrs: Vec<_> = fleet.iter().map(RedisServer::address).collect();
-    let text = format!("[lock.redis]\naddrs = {addrs:?}");
+    let text = format!("[lock.redis]\naddrs = {addrs:?}\nprefix = 'a'\nrestartGuard = false");
     let error = configured(&text).unwrap_err();
     assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
     let text = error.to_string();
@@ -32,7 +32,8 @@ fn a_table_with_a_master_name_locks_behind_sentinels() {
     let sentinels =
         steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
     let text = format!(
-        "[lock.redis]\naddrs = {:?}\nmasterName = 'mymaster'\npassword = 'mast3r'\nsentinelPassword = 'w4tcher'\ndb = 3",
+        "[lock.redis]\naddrs = {:?}\nprefix = 'a'\nrestartGuard = false\n\
+         masterName = 'mymaster'\npassword = 'mast3r'\nsentinelPassword = 'w4tcher'\ndb = 3",
         sentinels.sentinel_addresses()
     );
     let locks = configured(&text).unwrap();

@@ -44,6 +44,7 @@ pub(super) fn a_new_fleet(stage: &Stage) {
         let quarantined =
             stage.only("node is in quarantine because it is new, restarted or flushed", "node", &node);
         assert!(quarantined.field("lasts").contains("ms"), "{quarantined:?}");
+        assert!(quarantined.field("advice").contains("`redlock init` skips"), "{quarantined:?}");
         stage.only("node is out of quarantine", "node", &node);
         for metric in ["redlock_quarantines_total", "redlock_admissions_total"] {
             assert_eq!(stage.recorder.value(metric, &[("node", &node)]), 1.0, "{metric}");
