@@ -99,6 +99,7 @@ impl From<BuildError> for CliError {
                 Self::Unavailable(with_hints(describe_no_quorum(quorum, &nodes), &nodes))
             }
             BuildError::Misconfigured { nodes } => Self::Misconfigured(with_hints(message, &nodes)),
+            BuildError::Unguardable { .. } => Self::Misconfigured(hints::append(message, ["restartGuard"])),
             BuildError::Threads(_) => Self::Other(message),
             BuildError::NotBuilt { feature } => Self::Misconfigured(format!(
                 "this redlock was built without {feature}: install it with `cargo install --path redlock-cli --locked --features {feature}`"

@@ -1,16 +1,16 @@
-//! Explains how to follow advice that names a key of the configuration file, if the user has only a
-//! list of nodes.
+//! Explains how to follow advice that names a key of the configuration file, if the user has no
+//! such file.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 
 use redlock::preflight::Report;
 
-static USES_LIST: AtomicBool = AtomicBool::new(false);
+static SOURCE: OnceLock<&str> = OnceLock::new();
 
-/// Records that the nodes come from `--nodes` or its variable.
-pub(crate) fn record_node_list() {
-    USES_LIST.store(true, Ordering::Relaxed);
+/// Records what names the nodes in place of a file: a list, or `--local`.
+pub(crate) fn record_source(source: &'static str) {
+    SOURCE.get_or_init(|| source);
 }
 
 /// The keys that the errors of a report's nodes advise.
@@ -20,11 +20,9 @@ pub(crate) fn advised_keys(report: &Report) -> Vec<&'static str> {
 
 /// One sentence for each of these advised keys, without a full stop.
 pub(crate) fn for_keys(keys: impl IntoIterator<Item = &'static str>) -> Vec<String> {
-    if !USES_LIST.load(Ordering::Relaxed) {
-        return Vec::new();
-    }
+    let Some(source) = SOURCE.get() else { return Vec::new() };
 
-    BTreeSet::from_iter(keys).into_iter().map(needs_file).collect()
+    BTreeSet::from_iter(keys).into_iter().map(|key| needs_file(key, source)).collect()
 }
 
 /// Appends the sentences for these advised keys to an error message.
@@ -35,10 +33,10 @@ pub(crate) fn append(mut message: String, keys: impl IntoIterator<Item = &'stati
     message
 }
 
-fn needs_file(key: &str) -> String {
+fn needs_file(key: &str, source: &str) -> String {
     let hint = format!(
         "{key} has no flag: put it into a file below the lines `[lock.redlock]` and `nodes = [\"URL\", ...]`, \
-         and give --config FILE instead of the list of nodes"
+         and give --config FILE instead of {source}"
     );
     if key != "certFile" {
         return hint;

@@ -71,9 +71,6 @@ pub(crate) struct Source {
     /// [default: from the configuration, or 0]
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u64)))]
     node_set: Option<u64>,
-    /// Use a Redis address as the endpoint of a whole Cluster, which can lose locks in a failover
-    #[arg(long)]
-    cluster: bool,
     /// Accept a Redis or memcached that evicts keys, and so can lose locks when its memory is full
     #[arg(long)]
     allow_eviction: bool,
@@ -116,16 +113,12 @@ impl Source {
             variables::warn();
         }
 
-        // The hints describe the table for independent servers.
-        if !self.is_file() && !self.cluster {
-            hints::record_node_list();
+        if !self.is_file() {
+            hints::record_source("the list of nodes");
         }
 
         let Some(builder) = self.read_configuration()? else { return Ok(None) };
         let mut builder = self.with_access(builder);
-        if self.cluster {
-            builder = builder.cluster(true);
-        }
         if self.allow_eviction {
             builder = builder.allow_eviction(true);
         }
@@ -227,7 +220,7 @@ pub(crate) struct LockSource {
     ///
     /// A reboot frees all these locks. Fencing tokens keep increasing unless the clock was set
     /// back.
-    #[arg(long, conflicts_with_all = ["nodes", "config", "cluster", "allow_eviction", "trust_aof", "max_ttl"])]
+    #[arg(long, conflicts_with_all = ["nodes", "config", "allow_eviction", "trust_aof", "max_ttl"])]
     local: bool,
     /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds
     /// [default: from the configuration]
@@ -249,6 +242,7 @@ impl LockSource {
             variables::refuse_unread()?;
             variables::record_unused(self.source.unused_variables(true));
             variables::warn();
+            hints::record_source("--local");
             Locks::builder().file(local::directory()?)
         } else {
             // There is no default. Two machines that are not configured would otherwise both

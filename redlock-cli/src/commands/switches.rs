@@ -11,7 +11,7 @@ use crate::log;
 use crate::parse::{boolean, normalized};
 
 /// The switches that have a value in the configuration file.
-const SETTINGS: [&str; 3] = ["--trust-aof", "--cluster", "--allow-eviction"];
+const SETTINGS: [&str; 2] = ["--trust-aof", "--allow-eviction"];
 
 /// Refuses `--trust-aof true NAME CMD`, which would lock "true" and run NAME. Words such as `1`
 /// only get a warning, because they are plausible names of locks.

@@ -77,9 +77,6 @@ fn is_private_mount(path: &Path, own: &Mount, first: Option<&Mount>) -> bool {
     if own.point != path {
         return false;
     }
-    if own.root.to_string_lossy().contains("/systemd-private-") {
-        return true;
-    }
 
     match first {
         Some(first) => first.device != own.device || path_on_device(path, first) != path_on_device(path, own),
@@ -130,13 +127,13 @@ mod tests {
             file_system: format!("{kind} none rw"),
         };
         let (disk, memory) = (mount("8:1", "/", "/", "ext4"), mount("0:9", "/", FALLBACK, "tmpfs"));
-        let (same, unit) = (
-            mount("8:1", FALLBACK, FALLBACK, "ext4"),
-            mount("8:1", "/var/tmp/systemd-private-a/tmp", FALLBACK, "ext4"),
-        );
+        let (same, unit) =
+            (mount("8:1", FALLBACK, FALLBACK, "ext4"), mount("8:1", "/var/tmp/unit/tmp", FALLBACK, "ext4"));
 
         let is_private = |own, first| is_private_mount(Path::new(FALLBACK), own, first);
-        assert!(is_private(&unit, None) && is_private(&memory, Some(&disk)) && is_private(&memory, None));
+        assert!(
+            is_private(&unit, Some(&disk)) && is_private(&memory, Some(&disk)) && is_private(&memory, None)
+        );
         assert!(
             !is_private(&disk, None)
                 && !is_private(&same, Some(&disk))

@@ -16,8 +16,10 @@ fn timeouts() -> String {
 }
 
 fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Command {
-    let config =
-        format!("[lock.redis]\nprefix = 'redlock'\ncluster = true\naddrs = {seeds:?}\n{}", timeouts());
+    let config = format!(
+        "[lock.redis]\nprefix = 'redlock'\ncluster = true\nrestartGuard = false\naddrs = {seeds:?}\n{}",
+        timeouts()
+    );
 
     let mut command = redlock(arguments);
     command.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &config));

@@ -185,3 +185,86 @@ fn copied_periods_keep_running_in_a_directory_on_a_disk() {
         job --nodes file:///var/tmp/locks; reboot; job --nodes file:///var/tmp/locks";
     assert_eq!(with_run_lock("1777", script).exits(0).stdout, "ran\n");
 }
+
+/// Runs a script with an empty `/run`, `/dev/shm` and `/var/tmp`. `redlock` runs as an ordinary
+/// user, and `as_admin` as root. `job` takes a lock in a directory, and `unguarded` does so without
+/// the restart guard. After `private_tmp`, the script sees `/var/tmp` as a service of systemd does.
+fn in_empty_machine(script: &str) -> Finished {
+    // The program stays open, because it may lie below /var/tmp.
+    let script = format!(
+        r#"exec 3<"$0"; for folder in /run /dev/shm /var/tmp; do mount -t tmpfs none $folder; done
+        mkdir -p /run/user/1000 /run/lock
+        as_admin() {{ /proc/self/fd/3 "$@"; }}
+        redlock() {{ unshare --user --map-user=1000 /proc/self/fd/3 "$@"; }}
+        job() {{ redlock run -w 20 --nodes file://$1 a echo ran; }}
+        unguarded() {{
+            printf '[lock.redlock]\nnodes = ["file://%s"]\nrestartGuard = false' $1 >/run/lock.toml
+            redlock run -w 20 --config /run/lock.toml a echo ran
+        }}
+        private_tmp() {{
+            mkdir -p /var/tmp/systemd-private-0f3a-orders.service-AbCdEf/tmp
+            mount --bind /var/tmp/systemd-private-*/tmp /var/tmp
+        }}
+        {script}"#
+    );
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &script]);
+    finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
+}
+
+/// Checks that a directory is refused after this set-up, and works without the restart guard.
+#[track_caller]
+fn assert_needs_the_guard_off(set_up: &str, directory: &str, cause: &str) {
+    for command in ["run a true", "elect a true", "status", "doctor"] {
+        let script = format!("{set_up}; export REDLOCK_NODES=file://{directory}; redlock {command}");
+        let ran = in_empty_machine(&script).exits(78).reports(cause).reports("stop every client");
+        ran.reports("set restartGuard = false").reports("give --config FILE instead of the list of nodes");
+    }
+
+    let ran = in_empty_machine(&format!("{set_up}; job {directory} || test ! -e {directory}/lock")).exits(0);
+    assert_eq!(ran.stdout, "");
+
+    let ran = in_empty_machine(&format!("{set_up}; unguarded {directory}; job /run/lock/orders")).exits(0);
+    assert_eq!((&*ran.stdout, &*ran.stderr), ("ran\nran\n", ""));
+}
+
+#[test]
+fn directory_that_a_logout_clears_needs_the_guard_off() {
+    for (set_up, directory) in [
+        ("true", "/run/user/1000/app/locks"),
+        ("ln -s /run/user/1000 /run/link", "/run/link/locks"),
+        ("mkdir -p /run/systemd/system", "/dev/shm/locks"),
+    ] {
+        assert_needs_the_guard_off(set_up, directory, "logs out");
+    }
+}
+
+#[test]
+fn directory_in_private_tmp_needs_the_guard_off() {
+    assert_needs_the_guard_off("private_tmp", "/var/tmp/app/locks", "PrivateTmp");
+
+    // The private folder hides this mount.
+    let hidden = "mkdir /var/tmp/locks; mount -t tmpfs none /var/tmp/locks; private_tmp";
+    assert_needs_the_guard_off(hidden, "/var/tmp/locks", "PrivateTmp");
+}
+
+#[test]
+fn local_in_private_tmp_is_refused() {
+    let ran = in_empty_machine("private_tmp; redlock run --local a true").exits(78);
+    ran.reports("/var/tmp/redlock-1000: this directory is private").reports("instead of --local");
+}
+
+#[test]
+fn shared_and_lasting_directories_keep_the_guard() {
+    for script in [
+        "job /dev/shm/locks",
+        "mkdir -p /run/systemd/system; as_admin run --nodes file:///dev/shm/locks a echo ran",
+        "private_tmp; job /run/lock/orders",
+        "private_tmp; mkdir /var/tmp/locks; mount --bind /run/lock /var/tmp/locks; job /var/tmp/locks",
+        "mkdir /run/volume; mount --bind /run/volume /var/tmp; job /var/tmp/locks",
+        "private_tmp; export SUDO_UID=1000 SUDO_USER=ann; as_admin run --local a echo ran",
+    ] {
+        let ran = in_empty_machine(script).exits(0);
+        assert_eq!((&*ran.stdout, &*ran.stderr), ("ran\n", ""), "{script}");
+    }
+}

@@ -8,7 +8,7 @@ use redlock::testing::servers::{ClockStep, RedisCluster, RedisFleet, RedisServer
 use redlock_testkit::clock_shim;
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Finished, Sandbox, at, client, configured, finish, redlock};
+use crate::support::{AS_CLUSTER, Finished, Sandbox, at, client, configured, finish, redlock};
 use crate::terminal::Terminal;
 
 /// Well configured servers, and a configuration file for them. Its limits are wide, so that a busy
@@ -190,16 +190,17 @@ fn closed_pipe_keeps_the_exit_code() {
 }
 
 #[test]
-fn an_evicting_cluster_needs_both_options() {
+fn an_evicting_cluster_needs_its_keys_and_the_option() {
     let options =
         RedisServer::options().arg("--maxmemory", "100mb").arg("--maxmemory-policy", "volatile-lru");
     let cluster = RedisCluster::start_with(1, &options).unwrap();
-    let doctor = |options: &[&str]| {
-        finish(at(&[cluster.master(0).admin_url()], &["doctor", "--fail-on", "error"]).args(options))
+    let doctor = |keys: &str, options: &[&str]| {
+        let urls = [cluster.master(0).admin_url()];
+        finish(configured(&urls, keys, &["doctor", "--fail-on", "error"]).args(options))
     };
-    doctor(&[]).exits(78).prints("--cluster");
-    doctor(&["--cluster", "--try"]).exits(78).prints("--allow-eviction");
-    doctor(&["--cluster", "--allow-eviction", "--try"])
+    doctor("", &[]).exits(78).prints("cluster = true and restartGuard = false");
+    doctor(AS_CLUSTER, &["--try"]).exits(78).prints("--allow-eviction");
+    doctor(AS_CLUSTER, &["--allow-eviction", "--try"])
         .exits(0)
         .prints("second holder")
         .prints("no restart guard");

@@ -144,7 +144,7 @@ fn merged_findings_keep_their_codes() {
     let sandbox = crate::support::Sandbox::new();
     let file = sandbox.write(
         "lock.toml",
-        &format!("[lock.memcache]\nprefix = 'redlock'\naddrs = {addresses:?}\nconnectTimeout = '20s'"),
+        &format!("[lock.memcache]\nprefix = 'redlock'\nrestartGuard = false\naddrs = {addresses:?}\nconnectTimeout = '20s'"),
     );
 
     let codes = codes(&finish(redlock(["doctor", "--json"]).env("REDLOCK_CONFIG", file)));

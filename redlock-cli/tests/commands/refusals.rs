@@ -7,10 +7,12 @@ use std::process::{Command, Stdio};
 use futures::executor::block_on;
 use redlock::Locks;
 use redlock::config::Config;
-use redlock::testing::servers::RedisServer;
-use redlock_testkit::support::Certificates;
+use redlock::testing::servers::{RedisCluster, RedisServer};
+use redlock_testkit::support::{Certificates, steady_cluster};
 
-use crate::support::{Finished, Process, Sandbox, at, client, config, configured, finish, fleet, redlock};
+use crate::support::{
+    AS_CLUSTER, Finished, Process, Sandbox, at, client, config, configured, finish, fleet, redlock,
+};
 
 const SECRET: &str = "hunter2";
 const STOP_FIRST: &str = "stop every client that has this setting first";
@@ -195,6 +197,46 @@ fn advised_prefix_shares_the_locks_of_urls() {
 
     rival(table).exits(78).reports("Clients with URLs have \"redlock\"");
     rival(&format!("{table}\nprefix = 'redlock'")).exits(9);
+}
+
+#[test]
+fn cluster_is_refused_until_the_guard_is_off() {
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    let sandbox = Sandbox::new();
+    let url = [cluster.master(0).admin_url()];
+    let table =
+        format!("[lock.redis]\naddrs = {:?}\nprefix = 'redlock'\nnodeTimeout = '3s'", cluster.addresses());
+
+    let login = format!("{table}\nusername = 'app'\npassword = '{SECRET}'");
+    for text in [login, format!("{table}\nrestartGuard = true"), config(&url, "cluster = true")] {
+        assert_file_refused(&sandbox, &text, &["is a Redis Cluster", "restartGuard = false", STOP_FIRST]);
+    }
+
+    let _holder = hold(configured(&url, AS_CLUSTER, &["run"]));
+    let unguarded = sandbox.write("lock.toml", &format!("{table}\nrestartGuard = false"));
+    finish(redlock(RIVAL).env("REDLOCK_CONFIG", unguarded)).exits(9);
+}
+
+#[test]
+fn cluster_has_no_flag() {
+    finish(redlock(["run", "--cluster", "--nodes", "127.0.0.1:1", "a", "true"]))
+        .exits(64)
+        .reports("--cluster");
+}
+
+#[test]
+#[cfg(feature = "memcached")]
+fn sharded_memcached_is_refused_until_the_guard_is_off() {
+    use redlock::testing::servers::MemcachedServer;
+
+    let servers = [(); 2].map(|()| MemcachedServer::start().unwrap());
+    let addresses = servers.each_ref().map(MemcachedServer::address);
+    let sandbox = Sandbox::new();
+    let table = format!("[lock.memcache]\naddrs = {addresses:?}\nprefix = 'due:lock'\nnodeTimeout = '3s'");
+    assert_file_refused(&sandbox, &table, &["several addrs", "restartGuard = false", STOP_FIRST]);
+
+    let unguarded = sandbox.write("lock.toml", &format!("{table}\nrestartGuard = false"));
+    finish(redlock(JOB).env("REDLOCK_CONFIG", unguarded)).exits(0);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, RedisServer, ZooKeeperEnsemble};
 use redlock_testkit::support::{Certificates, fake_server};
 
-use crate::support::{Sandbox, at, client, configured, finish, redlock, with_password_apart};
+use crate::support::{AS_CLUSTER, Sandbox, at, client, configured, finish, redlock, with_password_apart};
 
 const PASSWORD: &str = "sesame";
 
@@ -36,7 +36,7 @@ fn missing_scheme_sends_no_password() {
         for command in [
             &mut at(&urls, &["run"]),
             &mut redlock(["run", "--nodes", &list]),
-            &mut redlock(["run", "--cluster", "--nodes", &list]),
+            &mut configured(&urls, AS_CLUSTER, &["run"]),
             redlock(["run"]).env("REDLOCK_NODES", &list),
         ] {
             command.env("REDLOCK_PASSWORD", PASSWORD).env("SSL_CERT_FILE", certificates.path("ca.crt"));

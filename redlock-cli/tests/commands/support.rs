@@ -19,6 +19,9 @@ use tempfile::{NamedTempFile, TempDir};
 /// outlast a stall.
 pub(crate) const SHORT_TTL: Duration = Duration::from_secs(4);
 
+/// The settings with which a URL names a whole Cluster.
+pub(crate) const AS_CLUSTER: &str = "cluster = true\nrestartGuard = false";
+
 /// The binary with these arguments, but without any configuration and without input.
 pub(crate) fn redlock<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_redlock"));

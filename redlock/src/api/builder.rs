@@ -12,6 +12,7 @@ mod node_config;
 mod node_set;
 mod stale_names;
 mod suspicious;
+mod unguardable;
 mod user_node;
 
 use std::collections::BTreeSet;
@@ -182,14 +183,14 @@ impl LocksBuilder {
 
     /// Adds one Redis with settings that a URL cannot express: a master, a master that
     /// [sentinels](RedisConfig::sentinel) announce, or a [Cluster](RedisConfig::cluster). Each of
-    /// these has one vote.
+    /// these has one vote. A Cluster needs [`restart_guard(false)`](Self::restart_guard).
     #[cfg(feature = "redis")]
     pub fn redis(self, config: RedisConfig) -> Self {
         self.with_node(NodeConfig::Redis(Box::new(config)))
     }
 
     /// Adds one memcached, or several servers among which the keys are distributed. Either way it
-    /// has one vote.
+    /// has one vote. Several servers need [`restart_guard(false)`](Self::restart_guard).
     #[cfg(feature = "memcached")]
     pub fn memcached(self, config: MemcachedConfig) -> Self {
         self.with_node(NodeConfig::Memcached(Box::new(config)))
@@ -227,7 +228,9 @@ impl LocksBuilder {
     ///
     /// A built-in node that you start yourself does not know the
     /// [node timeout](Self::node_timeout), so it uses its connect timeout to detect an unresponsive
-    /// server.
+    /// server. It does not get the builder's [restart guard](Self::restart_guard) either. While
+    /// that is on, a Redis or memcached node needs the guard in its own configuration, and a
+    /// directory must be added by its configuration.
     pub fn node(mut self, node: Arc<dyn Node>) -> Self {
         self.nodes.push(Source::Ready(node));
         self
@@ -279,8 +282,8 @@ impl LocksBuilder {
     /// Treats each Redis host as the endpoint of a whole Redis Cluster (`cluster`, off by default).
     /// Give one address for each Cluster. Sentinels and Unix sockets are not affected.
     ///
-    /// The [restart guard](Self::restart_guard) does not cover a Cluster: after a failover or
-    /// restart it can grant a held lock again.
+    /// After a failover or restart, a Cluster can grant a held lock again. It is refused unless you
+    /// turn the [restart guard](Self::restart_guard) off.
     pub fn cluster(mut self, on: bool) -> Self {
         self.settings.cluster = on;
         self
@@ -444,6 +447,9 @@ impl LocksBuilder {
     /// [`max_ttl`](LocksBuilder::max_ttl) plus an allowance for drift. Held locks are still
     /// renewed. The nodes of a new fleet wait once too, unless the operator confirms that nobody
     /// holds a lock ([`init`](LocksBuilder::init)).
+    ///
+    /// While the guard is on, a node that it cannot protect is refused with
+    /// [`BuildError::Unguardable`].
     pub fn restart_guard(mut self, on: bool) -> Self {
         self.settings.restart_guard = on;
         self

@@ -28,8 +28,9 @@
 //!
 //! Choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when
 //! no holder is left. systemd removes a user's files in `/dev/shm` and `/run/user` when they log
-//! out; [preflight](crate::preflight) warns about this. systemd-tmpfiles does not remove old files
-//! while a process uses the directory.
+//! out, and `PrivateTmp=yes` gives a service its own `/tmp` and `/var/tmp`. Such directories are
+//! refused while the restart guard is on. systemd-tmpfiles does not remove old files while a
+//! process uses the directory.
 //!
 //! On Linux, waiters are woken through inotify(7). Where that is unavailable, they poll.
 //!
@@ -62,6 +63,7 @@ mod file_system;
 mod folder;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod location;
 mod machine;
 mod name;
 #[cfg(target_os = "linux")]
@@ -92,9 +94,9 @@ use crate::id::{Instant, LockName};
 #[cfg(target_os = "linux")]
 use crate::node::Watch;
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
-    PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, GuardGap, Identity,
+    Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
+    PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 use crate::protections::Protections;
 use carry::carried;
@@ -112,6 +114,7 @@ pub struct FileNode {
     timeout: Duration,
     env: Arc<dyn Env>,
     protections: Protections,
+    guard_gap: Option<GuardGap>,
     opening: Arc<LazyDirectory>,
     /// Mutexes that make the requests for one name run one at a time, in the order in which they
     /// started.
@@ -161,6 +164,7 @@ impl FileNode {
     ) -> Result<Arc<Self>, FileConfigError> {
         config.validate()?;
         let root = Root { path: config.directory()?, may_be_created: config.may_be_created() };
+        let guard_gap = guard_gap(&config, &root)?;
         let address = config.address().into();
         let quarantine = config.quarantine.map(|timer| Quarantine::new(&address, &env, timer));
         let opening = LazyDirectory::new(root, config.given_machine().cloned(), quarantine, Arc::clone(&env));
@@ -170,6 +174,7 @@ impl FileNode {
             timeout: config.node_timeout.max(MIN_TIMEOUT),
             env,
             protections,
+            guard_gap,
             opening: Arc::new(opening),
             turns: std::iter::repeat_with(Default::default).take(TURNS).collect(),
             watchers: Arc::default(),
@@ -389,6 +394,18 @@ impl FileNode {
     }
 }
 
+/// Why the restart guard cannot protect this directory, if it cannot.
+fn guard_gap(config: &FileConfig, root: &Root) -> Result<Option<GuardGap>, FileConfigError> {
+    if config.quarantine.is_none() {
+        return Ok(Some(GuardGap::StartedWithout));
+    }
+
+    location::guard_gap(&root.path).map_err(|error| FileConfigError::Directory {
+        directory: root.path.clone(),
+        problem: error.to_string(),
+    })
+}
+
 impl Node for FileNode {
     fn address(&self) -> &str {
         &self.address
@@ -407,6 +424,7 @@ impl Node for FileNode {
             descriptions: true,
             can_revoke: true,
             has_periods: true,
+            guard_gap: self.guard_gap,
             ..Abilities::default()
         }
     }

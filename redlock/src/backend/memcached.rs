@@ -284,6 +284,7 @@ impl Node for MemcachedNode {
             can_revoke: true,
             has_periods: true,
             counts_from_coarse_clock: !self.config.is_guarded(),
+            guard_gap: self.config.guard_gap(),
             ..Abilities::default()
         }
     }

@@ -10,10 +10,6 @@ use crate::backend::memcached::{MemcachedConfig, MemcachedConfigError};
 /// start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, ConfigError> {
     let mut config = servers::addresses(table, |texts| MemcachedConfig::sharded(texts), position)?;
-    if config.is_sharded() {
-        refuse_guard(table)?;
-    }
-
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;
@@ -35,17 +31,5 @@ fn position(problem: &MemcachedConfigError) -> Option<usize> {
     match *problem {
         MemcachedConfigError::Address { number } => Some(number),
         _ => None,
-    }
-}
-
-/// Fails if the restart guard is requested but not available.
-fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
-    match table.get("restartGuard") {
-        Some(entry) if entry.boolean()? => Err(entry.error(
-            ConfigErrorKind::InvalidValue,
-            "locks are spread over several addrs, which cannot have a restart guard; expected false, one \
-             address, or independent servers in [lock.redlock]: nodes = [\"memcached://...\", ...]",
-        )),
-        _ => Ok(()),
     }
 }

@@ -68,7 +68,6 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
             "several addrs are treated as a Redis Cluster; independent masters belong in [lock.redlock]";
         return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
     }
-    refuse_guard(table)?;
 
     // A Cluster only has database 0, so `db` is ignored, as in due.
     let cluster = RedisConfig::cluster(seeds)
@@ -76,36 +75,15 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     Ok(cluster.completed_by(&common.db(0)))
 }
 
-/// Fails if another key contradicts `cluster = true`.
+/// Fails if `masterName` contradicts `cluster = true`.
 fn validate_cluster(table: &Table<'_>) -> Result<(), ConfigError> {
     let Some(cluster) = table.get("cluster") else { return Ok(()) };
-    let has_guard = table.boolean("restartGuard")? == Some(true);
-    if !cluster.boolean()? {
-        return Ok(());
-    }
-
-    if has_guard {
-        let problem = "a Redis Cluster has no restart guard; remove restartGuard = true";
-        return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
-    }
-    if table.non_empty("masterName")?.is_some() {
+    if cluster.boolean()? && table.non_empty("masterName")?.is_some() {
         let problem = "a Redis Cluster has no sentinels; remove masterName";
         return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
     }
 
     Ok(())
-}
-
-/// Fails if the restart guard is requested but not available.
-fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
-    match table.get("restartGuard") {
-        Some(entry) if entry.boolean()? => Err(entry.error(
-            ConfigErrorKind::InvalidValue,
-            "several addrs are treated as a Redis Cluster, which cannot have a restart guard; expected \
-             false, one address, or independent masters in [lock.redlock]",
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// The credentials for the sentinels.

@@ -89,7 +89,7 @@ pub(super) fn read(
 }
 
 /// Fails if a table for one store does not state its prefix. Such a table may share its locks with
-/// due or with clients that have URLs, whose defaults differ, so any default could give two holders.
+/// due or with clients that have URLs, whose defaults differ, so no default would be safe.
 pub(super) fn require_prefix(table: &Table<'_>, backend: Backend) -> Result<(), ConfigError> {
     if matches!(backend, Backend::Redlock | Backend::Memory) || table.get("prefix").is_some() {
         return Ok(());

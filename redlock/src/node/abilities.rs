@@ -75,6 +75,24 @@ pub struct Abilities {
     /// Whether a watch takes a place among the waiters for the name. Only a caller that wants the
     /// lock may start one.
     pub(crate) watch_joins_queue: bool,
+    /// Why a client with the restart guard must refuse this node, if it must.
+    pub(crate) guard_gap: Option<GuardGap>,
+}
+
+/// Why the restart guard cannot protect a built-in node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(dead_code, reason = "no backend has all gaps")]
+pub(crate) enum GuardGap {
+    /// A Redis Cluster. A marker on each master would miss flushes and slot migrations.
+    Cluster,
+    /// Several memcached servers that divide the names among them.
+    Shards,
+    /// A directory that systemd removes when its user logs out.
+    ClearedAtLogout,
+    /// A directory that other processes do not find at the same path.
+    PrivateTmp,
+    /// The node was started without its part of the guard.
+    StartedWithout,
 }
 
 /// The effect of a restart of the store on its locks.
@@ -124,6 +142,7 @@ impl Default for Abilities {
             awaits_replicas: false,
             counts_from_coarse_clock: false,
             watch_joins_queue: false,
+            guard_gap: None,
         }
     }
 }

@@ -119,6 +119,7 @@
 //! | `id/time.rs`, `id/owner_token.rs`, `id/owner.rs`, `id/name.rs`, `id/slot.rs`, `id/fencing_token.rs`, `id/period.rs`, `protocol/node_mask.rs` | Arithmetic saturates. Different owners, names and slots never compare as equal | | |
 //! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | | |
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
+//! | `api/builder/unguardable.rs` | While the restart guard is on, no client starts with a built-in node that lacks it | | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |

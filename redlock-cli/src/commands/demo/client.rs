@@ -40,7 +40,9 @@ pub(super) struct Client {
 impl Client {
     pub(super) async fn connect(workload: Workload, nodes: Vec<Arc<dyn Node>>) -> Result<Self, BuildError> {
         let nodes: Vec<_> = nodes.into_iter().map(CountedNode::new).collect();
-        let mut builder = Locks::builder().protections(workload.without.protections());
+
+        // The demo's nodes are new and never restart, so a quarantine would only delay it.
+        let mut builder = Locks::builder().restart_guard(false).protections(workload.without.protections());
         for node in &nodes {
             builder = builder.node(Arc::clone(node) as _);
         }

@@ -3,7 +3,7 @@
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Finished, Sandbox, at, configured, eventually, finish, redlock};
+use crate::support::{AS_CLUSTER, Finished, Sandbox, at, configured, eventually, finish, redlock};
 
 const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
@@ -91,7 +91,7 @@ fn cluster_member_without_slots_needs_no_start() {
     let member = cluster.master(0);
     member.command(&["CLUSTER", "FLUSHSLOTS"]).unwrap();
 
-    let ran = finish(at(&[member.admin_url()], &["doctor", "--cluster"])).exits(69);
+    let ran = finish(configured(&[member.admin_url()], AS_CLUSTER, &["doctor"])).exits(69);
     ran.prints("it knows no slots").prints("-> if this persists, fix the cause");
 }
 
@@ -136,7 +136,7 @@ fn cluster_must_announce_a_reachable_address() {
     let member = cluster.master(0);
     let announce =
         |port: u16| member.command(&["CONFIG", "SET", "cluster-announce-port", &port.to_string()]).unwrap();
-    let doctor = || finish(at(&[member.admin_url()], &[DOCTOR, &["--cluster"]].concat()));
+    let doctor = || finish(configured(&[member.admin_url()], AS_CLUSTER, DOCTOR));
 
     announce(hidden.port());
     eventually("the address is blamed", || doctor().stdout.contains("`cluster-announce-ip`"));

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 
 use super::max_ttl::warn_of_long_quarantine;
 use super::user_node::UserNode;
-use super::{BuildError, LocksBuilder, Source};
+use super::{BuildError, LocksBuilder, Source, unguardable};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::backend::common::failure::lack_of_descriptors;
@@ -305,6 +305,10 @@ impl LocksBuilder {
             let node =
                 config.with_likely_scheme(scheme).start(index, env, settings, self.protections, ensembles);
             nodes.push(node.map_err(reclassify_shortage)?);
+        }
+
+        for node in &nodes {
+            unguardable::refuse(&**node, settings)?;
         }
 
         self.warn_of_ignored_settings();

@@ -135,6 +135,19 @@ pub enum BuildError {
         /// The node's address.
         node: String,
     },
+    /// The [restart guard](crate::LocksBuilder::restart_guard) is on, but cannot protect a node: a
+    /// Redis Cluster, a sharded memcached, a directory that a logout removes or that is private to
+    /// a service, or a built-in node that was started without the guard.
+    #[error("the restart guard cannot protect {node}: {problem}. {remedy}")]
+    #[non_exhaustive]
+    Unguardable {
+        /// The node's address.
+        node: String,
+        /// How the node could give a lock a second holder.
+        problem: String,
+        /// What to change.
+        remedy: String,
+    },
     /// The same address was given twice. One node must not have two votes.
     #[error("{address} is given twice; every node must be a separate server")]
     DuplicateNode {

@@ -325,9 +325,6 @@ impl NodeConfig {
             }
             #[cfg(feature = "memcached")]
             Self::Memcached(config) => {
-                if config.is_sharded() && settings.restart_guard {
-                    crate::telemetry::events::sharded_unguarded(&config.address());
-                }
                 let mut config = (**config).clone().restart_guard(settings.restart_guard);
                 config.allow_eviction |= settings.allow_eviction;
                 MemcachedNode::start(config.for_reader(settings.is_read_only), env, protections)?
@@ -380,9 +377,6 @@ fn quarantine_timer(settings: &Settings) -> QuarantineTimer {
 fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig {
     let mut config = if settings.cluster { config.into_cluster() } else { config };
     if config.is_cluster() {
-        if settings.restart_guard {
-            crate::telemetry::events::cluster_unguarded(&config.address());
-        }
         config.quarantine = quarantine_timer(settings);
         return config;
     }

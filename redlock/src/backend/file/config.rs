@@ -71,7 +71,7 @@ impl FileConfig {
     /// the node starts.
     ///
     /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are
-    /// refused, and a user's files in `/dev/shm` are removed when they log out.
+    /// refused. With the restart guard, so are places that a logout clears, and `PrivateTmp`.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         let directory = directory.into();
         Self {

@@ -41,9 +41,6 @@ const IN_MEMORY: &[u64] = &[0x0102_1994, 0x8584_58f6];
 const OF_THIS_KERNEL: &[u64] =
     &[0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0xca45_1a4e, 0x794c_7630];
 
-/// User ids below this belong to system accounts, whose files logind does not remove.
-const MIN_LOGIN_UID: u32 = 1_000;
-
 /// A file system, by its magic number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileSystem(u64);
@@ -96,17 +93,8 @@ impl FileSystem {
         self.is_in_memory() || OF_THIS_KERNEL.contains(&self.0)
     }
 
-    /// Reports when the directory at `path`, whose files belong to `user`, will be cleared.
-    /// `has_logind` says whether systemd-logind manages login sessions.
-    pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> Finding {
-        if let Some(why) = cleared_at_logout(path, user, has_logind) {
-            return Code::ClearedAtLogout
-                .warning(format!(
-                    "its locks are removed when user {user} logs out, even if they are held ({why})"
-                ))
-                .with_advice("choose a directory below /run/lock or /var/lib");
-        }
-
+    /// Reports whether a reboot clears the directory.
+    pub(super) fn lifetime(self) -> Finding {
         if self.is_in_memory() {
             let what = "is kept in memory, so fencing counters restart from the clock after a reboot";
             let advice = "choose a directory on a disk if the clock may be wrong while the machine boots";
@@ -115,17 +103,6 @@ impl FileSystem {
 
         Code::LocalDirectory.good("in a directory of this machine")
     }
-}
-
-/// Returns the reason why this path is cleared when the user logs out, or `None` if it is not.
-fn cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> Option<&'static str> {
-    if has_logind && user >= MIN_LOGIN_UID && path.starts_with("/dev/shm") {
-        return Some("RemoveIPC=yes in logind.conf, the default");
-    }
-    if path.starts_with("/run/user") {
-        return Some("it belongs to the login session");
-    }
-    None
 }
 
 /// The flag of statfs(2) on macOS for a file system that is stored on this machine.
@@ -201,15 +178,7 @@ mod tests {
 
     #[test]
     fn volatile_directories_are_recognised() {
-        let severity = |system: FileSystem, path: &str, user, has_logind| {
-            system.lifetime(Path::new(path), user, has_logind).severity()
-        };
-        assert_eq!(severity(TMPFS, "/dev/shm/locks", 1_000, true), Severity::Warning);
-        assert_eq!(severity(TMPFS, "/run/user/1000/locks", 1_000, true), Severity::Warning);
-        // Only logind clears `/dev/shm` at logout, and it spares the files of system accounts.
-        assert_eq!(severity(TMPFS, "/dev/shm/locks", 1_000, false), Severity::Note);
-        assert_eq!(severity(TMPFS, "/dev/shm/locks", 0, true), Severity::Note);
-        assert_eq!(severity(TMPFS, "/run/lock/locks", 1_000, true), Severity::Note);
-        assert_eq!(severity(EXT4, "/var/lib/locks", 1_000, true), Severity::Good);
+        assert_eq!(TMPFS.lifetime().severity(), Severity::Note);
+        assert_eq!(EXT4.lifetime().severity(), Severity::Good);
     }
 }

@@ -12,9 +12,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, Mode, OFlags, fstat, mkdirat, openat, readlinkat, stat, statat,
-};
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, fstat, mkdirat, openat, readlinkat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
@@ -80,15 +78,7 @@ impl Root {
     /// Returns the preflight finding about when the directory will be cleared.
     pub(super) fn lifetime(&self) -> Result<Finding> {
         let directory = self.open(false)?.ok_or_else(|| cannot("open", &self.path)(Errno::NOENT))?;
-        let path = self.path.canonicalize().map_err(cannot_io("open", &self.path))?;
-
-        // Look at the owner of the files. An unused directory has no files yet, so use the
-        // directory's owner then.
-        let user = stat(path.join("lock")).or_else(|_| fstat(&directory)).map_or(0, |found| found.st_uid);
-
-        // This is the test of sd_booted(3).
-        let has_logind = Path::new("/run/systemd/system").is_dir();
-        Ok(FileSystem::of(&directory, &path)?.lifetime(&path, user, has_logind))
+        Ok(FileSystem::of(&directory, &self.path)?.lifetime())
     }
 }
 

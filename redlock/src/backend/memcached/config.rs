@@ -15,6 +15,7 @@ use crate::backend::common::tls_files::TlsProfile;
 use crate::backend::common::typos;
 use crate::env::Env;
 use crate::id::debug_as_message;
+use crate::node::GuardGap;
 
 /// How to reach one memcached, or several across which locks are sharded as in the Go framework
 /// *due*. Neither errors nor `Debug` show a password.
@@ -72,7 +73,8 @@ impl MemcachedConfig {
     /// Each address is `host`, `host:port` or `[IPv6]:port`. A list of one is the same as
     /// [`new`](Self::new).
     ///
-    /// Several servers have no restart guard: see [`MemcachedNode`](super::MemcachedNode).
+    /// Several servers [have no restart guard](super::MemcachedNode), so a builder refuses them
+    /// until you turn that off.
     ///
     /// # Errors
     /// [`MemcachedConfigError`] if there is no address, one cannot be parsed, or one is given
@@ -207,7 +209,15 @@ impl MemcachedConfig {
 
     /// Whether the restart guard is in effect, so that the server keeps a marker.
     pub(super) fn is_guarded(&self) -> bool {
-        self.restart_guard && !self.is_sharded()
+        self.guard_gap().is_none()
+    }
+
+    pub(super) fn guard_gap(&self) -> Option<GuardGap> {
+        if self.is_sharded() {
+            return Some(GuardGap::Shards);
+        }
+
+        (!self.restart_guard).then_some(GuardGap::StartedWithout)
     }
 }
 

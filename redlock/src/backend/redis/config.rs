@@ -149,7 +149,8 @@ impl RedisConfig {
     /// can then have two holders for up to the TTL. A Cluster is not a quorum, because each lock is
     /// stored on only one of its masters. If two holders are unacceptable, use a quorum of
     /// independent masters ([`nodes`](crate::LocksBuilder::nodes)), or have the protected resource
-    /// check fencing tokens.
+    /// check fencing tokens. A builder refuses a Cluster until you turn its
+    /// [restart guard](crate::LocksBuilder::restart_guard) off.
     ///
     /// # Errors
     /// [`RedisConfigError`] if the list is empty, or contains a duplicate or invalid address.
@@ -262,8 +263,9 @@ impl RedisConfig {
     }
 
     /// Sets whether the server keeps a restart marker, and refuses locks without it (disabled by
-    /// default). Use this for nodes that you start yourself. For a builder's nodes, use
-    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard).
+    /// default). A node that you start yourself needs this, unless you turn off
+    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard), which sets it for a
+    /// builder's own nodes.
     #[must_use]
     pub fn restart_guard(self, restart_guard: bool) -> Self {
         Self { restart_guard, ..self }

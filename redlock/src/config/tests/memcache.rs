@@ -87,11 +87,6 @@ fn errors_name_key_and_line_but_no_secret() {
             "etc.toml:2: [lock.memcache] addrs: a:11211 appears twice in the addresses",
         ),
         (
-            "addrs = ['a', 'b']\nrestartGuard = true",
-            ConfigErrorKind::InvalidValue,
-            "etc.toml:3: [lock.memcache] restartGuard: locks are spread over several addrs",
-        ),
-        (
             "password = 'hunter2'",
             ConfigErrorKind::Incomplete,
             "etc.toml:2: [lock.memcache] password: password is set but username is not",

@@ -244,19 +244,6 @@ fn the_keys_of_sentinels_need_each_other() {
 }
 
 #[test]
-fn cluster_refuses_the_restart_guard() {
-    let text = "[lock.redis]\naddrs = ['a:1', 'b:1']\nrestartGuard =";
-    check(
-        &format!("{text} true"),
-        ConfigErrorKind::InvalidValue,
-        "etc.toml:3: [lock.redis] restartGuard: several addrs are treated as a Redis Cluster, which cannot have a \
-         restart guard; expected false, one address, or independent masters in [lock.redlock]",
-    );
-    assert!(load_with_prefix(&format!("{text} false")).is_ok());
-    assert!(load_with_prefix(&format!("{text} true\nmasterName = 'm'")).is_ok());
-}
-
-#[test]
 fn duplicate_member_or_sentinel_is_refused() {
     for (master, of) in [("", "Cluster members"), ("masterName = 'm'\n", "sentinels")] {
         let (kind, message) = refused(&format!("[lock.redis]\n{master}addrs = ['a:1', 'b:1', 'A:1']"));

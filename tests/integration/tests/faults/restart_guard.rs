@@ -18,6 +18,7 @@ mod rewrite;
 mod rolling;
 mod roster;
 mod switched;
+mod unguardable;
 mod wrapped;
 
 use std::sync::Arc;

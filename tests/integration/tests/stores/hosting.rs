@@ -170,7 +170,8 @@ fn servers_without_ids_form_no_quorum() {
 #[test]
 fn one_url_reaches_all_masters_of_a_cluster() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    check(patient().nodes([cluster.master(0).admin_url()]).cluster(true), &Works("no restart guard"));
+    let builder = patient().nodes([cluster.master(0).admin_url()]).cluster(true);
+    check(builder.restart_guard(false), &Works("no restart guard"));
 }
 
 #[test]
@@ -187,7 +188,6 @@ fn a_cluster_that_is_down_is_not_ready() {
 #[test]
 fn keys_that_contradict_cluster_are_refused() {
     for (keys, expected) in [
-        ("addrs = ['a']\ncluster = true\nrestartGuard = true", "remove restartGuard"),
         ("addrs = ['a']\ncluster = true\nmasterName = 'm'", "remove masterName"),
         ("addrs = ['a', 'b']\ncluster = false", "[lock.redlock]"),
     ] {

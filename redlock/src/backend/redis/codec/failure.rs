@@ -268,7 +268,7 @@ pub(crate) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
 
 /// Advice for when a Cluster redirects a client that is not configured for a Cluster.
 const CLUSTER_HINT: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
-    (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true (--cluster)";
+    (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true. Either needs restartGuard = false";
 
 /// Advice for an error reply, to be appended to it.
 fn remedy(text: &str) -> &'static str {
@@ -288,8 +288,8 @@ fn remedy(text: &str) -> &'static str {
         }
         Some((_, NodeErrorKind::ReadOnly)) => "; the node is not accepting writes",
         Some(("CROSSSLOT", _)) => {
-            "; the server is sharded: set cluster = true (--cluster) for a Redis Cluster, or \
-             restartGuard = false behind a sharding proxy"
+            "; the server is sharded: set cluster = true and restartGuard = false for a Redis Cluster, or \
+             only the latter behind a sharding proxy"
         }
         Some((_, NodeErrorKind::Moved)) => CLUSTER_HINT,
         _ => "",

@@ -118,8 +118,6 @@ scenarios! {
         late_node_is_unsupported,
         two_latecomers_are_one_server,
         duplicate_server_is_reported_once,
-        a_node_is_several_servers,
-        a_node_is_a_cluster,
         a_prefix_has_no_effect,
         cluster_is_unreachable,
         nodes_are_misconfigured,

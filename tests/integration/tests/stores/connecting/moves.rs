@@ -12,7 +12,11 @@ use super::*;
 /// A short `maxExpiration` makes the client resolve often.
 fn resolving(builder: LocksBuilder, resolver: &Arc<Resolver>) -> LocksBuilder {
     let ttl = Duration::from_secs(3);
-    builder.env(resolver.clone()).ttl(ttl).max_ttl(ttl).restart_guard(true)
+    builder.env(resolver.clone()).ttl(ttl).max_ttl(ttl)
+}
+
+fn guarded(url: &str) -> LocksBuilder {
+    client(url).restart_guard(true)
 }
 
 fn proxy(address: &str) -> Network {
@@ -30,7 +34,7 @@ fn assert_follows(builder: LocksBuilder, old: &str, new: &str) {
 /// A client that reconnected would be behind the proxy, or nowhere.
 fn assert_stays(url: &str, address: &str) {
     let resolver = Resolver::new(&[address]);
-    let node = node(&resolving(client(url), &resolver));
+    let node = node(&resolving(guarded(url), &resolver));
     let before = probe(&node).unwrap();
     let proxy = proxy(address);
     resolver.set_and_wait(&[&proxy.proxy(0, 0).reached_at()]);
@@ -44,7 +48,7 @@ fn a_redis_holder_takes_its_lock_to_the_new_server() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
     let resolver = Resolver::new(&[&old.address()]);
     let ttl = Duration::from_secs(10);
-    let builder = resolving(client("redis://node.test"), &resolver).ttl(ttl).max_ttl(ttl);
+    let builder = resolving(guarded("redis://node.test"), &resolver).ttl(ttl).max_ttl(ttl);
     let guard = block_on(block_on(builder.init()).unwrap().lock("job").acquire()).unwrap();
     resolver.set(&[&new.address()]);
     eventually("the lock is on the new server", || new.lock_keys().unwrap() == ["redlock:job"]);
@@ -55,7 +59,7 @@ fn a_redis_holder_takes_its_lock_to_the_new_server() {
 fn redis_is_left_even_if_the_new_address_is_unreachable() {
     let server = RedisServer::start().unwrap();
     let resolver = Resolver::new(&[&server.address()]);
-    let node = node(&resolving(client("redis://node.test"), &resolver));
+    let node = node(&resolving(guarded("redis://node.test"), &resolver));
     probe(&node).unwrap();
     let closed = closed_port();
     resolver.set(&[&closed.local_addr().unwrap().to_string()]);
@@ -81,7 +85,7 @@ fn memcached_follows_its_name() {
     for server in [&old, &new] {
         block_on(client(&format!("memcached://{}", server.address())).restart_guard(true).init()).unwrap();
     }
-    assert_follows(client("memcached://node.test"), &old.address(), &new.address());
+    assert_follows(guarded("memcached://node.test"), &old.address(), &new.address());
 }
 
 #[test]
@@ -93,7 +97,7 @@ fn memcached_stays_connected_while_the_name_means_no_other_server() {
 #[test]
 fn etcd_follows_its_name() {
     let [old, new] = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
-    assert_follows(client("etcd://node.test"), &old.addresses()[0], &new.addresses()[0]);
+    assert_follows(guarded("etcd://node.test"), &old.addresses()[0], &new.addresses()[0]);
 }
 
 #[test]
@@ -102,7 +106,7 @@ fn zookeeper_opens_a_new_session_only_for_another_ensemble() {
     let config = ZooKeeperConfig::new(["node.test"]).unwrap();
     let resolver = Resolver::new(&[&*old.addresses()[0]; 2]);
     let config = config.touch_delay(Duration::from_secs(2)).session_timeout(Duration::from_secs(30));
-    let _guard = hold(resolving(without_nodes().zookeeper(config), &resolver).restart_guard(false));
+    let _guard = hold(resolving(without_nodes().zookeeper(config), &resolver));
     let sessions =
         |ensemble: &ZooKeeperEnsemble| ensemble.children("/redlock/#redlock:sessions").unwrap_or_default();
     let before = sessions(&old);

@@ -90,7 +90,7 @@ fn small_backward_step_is_tolerated() {
 fn period_survives_a_reboot_and_is_swept_after_expiry() {
     let (directory, env) = (Directory::new(), MovedEnv::new());
     let runs = |boot: &str, name: &str| {
-        let builder = patient().node(on_boot(&directory, boot, &env));
+        let builder = patient().restart_guard(false).node(on_boot(&directory, boot, &env));
         let locks = builder.build_blocking().unwrap();
         let has_run = locks.lock(name).once_per(millis(600_000)).try_acquire().unwrap().is_some();
         locks.shutdown(millis(5_000));

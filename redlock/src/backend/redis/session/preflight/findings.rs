@@ -11,7 +11,8 @@ pub(super) fn cluster_member() -> Finding {
     Code::ClusterMember
         .error("is part of a Cluster (cluster-enabled yes), which fails over and moves keys")
         .with_advice(
-            "give a server with cluster-enabled no, or use the whole Cluster: cluster = true (--cluster)",
+            "give a server with cluster-enabled no, or use the whole Cluster: cluster = true and restartGuard = false \
+             in a configuration file",
         )
 }
 

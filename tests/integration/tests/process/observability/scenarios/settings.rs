@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use futures::executor::block_on;
 use redlock::Locks;
-use redlock::backend::memcached::MemcachedConfig;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisServer};
+use redlock::testing::servers::RedisServer;
 use redlock_testkit::network::Network;
 use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
 
@@ -95,29 +94,11 @@ pub(super) fn duplicate_server_is_reported_once(stage: &Stage) {
     assert!(matches!(&reports[..], [one] if one.field("reason").contains("same server")), "{reports:?}");
 }
 
-pub(super) fn a_node_is_several_servers(stage: &Stage) {
-    let servers = [MemcachedServer::start().unwrap(), MemcachedServer::start().unwrap()];
-    let config = MemcachedConfig::sharded(servers.each_ref().map(MemcachedServer::address))
-        .unwrap()
-        .connect_timeout(CONNECT_TIMEOUT);
-    let node = config.address();
-    let _locks = stage.build(Locks::builder().memcached(config));
-    stage.only("node is several servers, which the restart guard does not cover", "node", &node);
-}
-
-pub(super) fn a_node_is_a_cluster(stage: &Stage) {
-    let cluster = RedisCluster::start(1).unwrap();
-    let config =
-        RedisConfig::cluster([cluster.master(0).address()]).unwrap().connect_timeout(CONNECT_TIMEOUT);
-    let node = config.address();
-    let _locks = stage.build(Locks::builder().redis(config));
-    stage.only("node is a Cluster, which the restart guard does not cover", "node", &node);
-}
-
 pub(super) fn a_prefix_has_no_effect(stage: &Stage) {
     let fleet = fleet(1);
     let started = stage.build(support::builder(&fleet));
-    let locks = stage.build(Locks::builder().node(started.nodes()[0].clone()).prefix("billing"));
+    let locks =
+        stage.build(Locks::builder().restart_guard(false).node(started.nodes()[0].clone()).prefix("billing"));
     let _guard = block_on(locks.lock("invoice").acquire()).unwrap();
     assert_eq!(fleet.server(0).lock_keys().unwrap(), ["redlock:invoice"]);
     let reason = format!("{} keeps the key prefix that it was started with", fleet.server(0).address());

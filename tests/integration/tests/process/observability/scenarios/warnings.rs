@@ -124,7 +124,7 @@ pub(super) fn warning_names_the_full_server_of_a_node(stage: &Stage) {
         patient().redis(RedisConfig::cluster(cluster.addresses()).unwrap().connect_timeout(CONNECT_TIMEOUT)),
         patient().memcached(sharded.connect_timeout(CONNECT_TIMEOUT)),
     ];
-    let clients = builders.map(|builder| stage.build(builder));
+    let clients = builders.map(|builder| stage.build(builder.restart_guard(false)));
 
     set(cluster.master(1), "maxclients", "175");
     let full = [cluster.master(1).address(), shards[1].address()];

@@ -1,0 +1,69 @@
+//! Refuses a node that the restart guard cannot protect, until the user turns the guard off.
+
+use super::BuildError;
+use crate::engine::settings::Settings;
+use crate::node::{GuardGap, Node};
+
+const MOVES_LOCKS: &str = "That moves the locks, so stop every client that has this setting first";
+
+/// Fails if the client relies on a restart guard that this node lacks.
+pub(super) fn refuse(node: &dyn Node, settings: &Settings) -> Result<(), BuildError> {
+    if !settings.restart_guard {
+        return Ok(());
+    }
+    let Some(gap) = node.abilities().guard_gap else { return Ok(()) };
+
+    let node = node.address().to_owned();
+    Err(BuildError::Unguardable { node, problem: problem(gap).to_owned(), remedy: remedy(gap) })
+}
+
+fn problem(gap: GuardGap) -> &'static str {
+    match gap {
+        GuardGap::Cluster => {
+            "it is a Redis Cluster (several addrs, or cluster = true), which can grant a held lock again after a \
+             restart or failover"
+        }
+        GuardGap::Shards => {
+            "its locks are spread over several addrs, and a server that restarts can grant a held lock again"
+        }
+        GuardGap::ClearedAtLogout => {
+            "systemd removes this directory when its user logs out, even while locks are held"
+        }
+        GuardGap::PrivateTmp => {
+            "this directory is private to one service (PrivateTmp), so other processes can hold the same locks"
+        }
+        GuardGap::StartedWithout => {
+            "it was started without the guard and passed to LocksBuilder::node, so it can grant a held lock \
+             again after it has lost its data"
+        }
+    }
+}
+
+fn remedy(gap: GuardGap) -> String {
+    let (safe_way, exception) = match gap {
+        GuardGap::Cluster => (
+            format!("Use independent masters as the nodes of [lock.redlock]. {MOVES_LOCKS}"),
+            "a second holder is harmless",
+        ),
+        GuardGap::Shards => (
+            format!("Use independent servers as the nodes of [lock.redlock], each as memcached://HOST. {MOVES_LOCKS}"),
+            "a second holder is harmless",
+        ),
+        GuardGap::ClearedAtLogout => (
+            format!("Choose a directory below /run/lock or /var/lib. {MOVES_LOCKS}"),
+            "that user lingers (loginctl enable-linger)",
+        ),
+        GuardGap::PrivateTmp => (
+            format!("Choose a shared directory below /run/lock or /var/lib. {MOVES_LOCKS}"),
+            "no other program takes these locks",
+        ),
+        GuardGap::StartedWithout => (
+            "Call restart_guard(true) on its RedisConfig or MemcachedConfig, or pass a directory's FileConfig to \
+             LocksBuilder::file"
+                .to_owned(),
+            "a second holder is harmless",
+        ),
+    };
+
+    format!("{safe_way}. Or, if {exception}, set restartGuard = false (in Rust: restart_guard(false))")
+}
