@@ -2,7 +2,7 @@
 #
 # Five independent Redis masters on ports 7001 to 7005, memcached on 11211, etcd on 2379, ZooKeeper
 # on 2181. For trying things out: nothing here asks for a password, and no data survives
-# `docker compose down`.
+# `docker compose down`. New servers grant no locks for 30 s, which `redlock init --yes` skips.
 #
 # The Redis servers write to disk, so with `trustAof` they usually grant at once after a restart, if
 # a client is running:

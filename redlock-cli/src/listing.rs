@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redlock::Instant;
-use redlock::node::{ClockReading, Marker, MemoryStatus, Node, NodeSetConfig, Stage};
+use redlock::node::{ClockReading, Durability, Marker, MemoryStatus, Node, NodeSetConfig, Stage};
 
 use crate::duration::whole_seconds;
 use crate::output;
@@ -77,6 +77,14 @@ pub(crate) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
     nodes
         .iter()
         .any(|node| matches!(node.memory_status(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
+}
+
+/// Whether the node is an etcd or a ZooKeeper.
+pub(crate) fn is_ensemble(node: &Arc<dyn Node>) -> bool {
+    let has_no_marker = node.memory_status() == MemoryStatus::Unguarded;
+    has_no_marker
+        && node.abilities().durability == Durability::Durable
+        && !node.address().starts_with("file://")
 }
 
 #[cfg(test)]

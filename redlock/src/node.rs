@@ -43,7 +43,7 @@ pub use abilities::{Abilities, Durability, LateRequests};
 pub(crate) use cause::Cause;
 pub use clock::ClockReading;
 pub use description::Description;
-pub(crate) use ensemble::EnsembleNode;
+pub(crate) use ensemble::{EnsembleNode, IdStatus};
 pub use error::{Effect, NodeError, NodeErrorKind};
 #[cfg(feature = "redis")]
 pub(crate) use examination::AofDefect;
@@ -337,6 +337,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     ///
     /// Idempotent in its effect. If two clients change the same marker concurrently, only the first
     /// request has an effect.
+    ///
+    /// etcd and ZooKeeper keep no marker, but have a quarantine, which [`Mark::Init`] ends.
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         let _ = request;
         unsupported(self.address(), "the node keeps no marker")

@@ -125,6 +125,7 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
         finding.severity() == Severity::Good || !is_unusable(finding.node.as_deref(), &report)
     });
 
+    findings.extend(markers::findings_without_marker(&nodes, &readiness));
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
     findings.extend(nodes.iter().filter_map(|node| files::finding(node.address())));
     findings.extend(nodes.iter().filter_map(|node| space::finding(node.address())));

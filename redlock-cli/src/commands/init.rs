@@ -1,6 +1,7 @@
 //! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a
 //! lock.
 
+mod state;
 mod traces;
 
 use std::process::ExitCode;
@@ -9,16 +10,17 @@ use std::time::{Duration, Instant};
 
 use redlock::LocksBuilder;
 use redlock::Quorum;
-use redlock::node::{Durability, MemoryStatus, Node, NodeError, Stage};
+use redlock::node::{MemoryStatus, Node, NodeError, Stage};
 
 use crate::commands::doctor::codes;
 use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
-use crate::listing;
+use crate::listing::is_ensemble;
 use crate::log;
 use crate::output;
 use crate::prompt::confirm;
-use crate::source::{DEFAULT_MAX_TTL, Source, stored_max_ttl};
+use crate::source::{DEFAULT_MAX_TTL, SHUTDOWN_TIMEOUT, Source, stored_max_ttl};
+use state::State;
 use traces::Traces;
 
 /// The pause between two searches for held locks.
@@ -38,8 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// acquire such a lock.
 ///
 /// Nodes that are already admitted with the same settings stay unchanged, so the command can be
-/// repeated. Unless a maxExpiration is given, it keeps a stored value above 30 s. Directories, etcd
-/// and ZooKeeper do not need init.
+/// repeated. Unless a maxExpiration is given, it keeps a stored value above 30 s. Directories do
+/// not need init. On ZooKeeper it admits only the configured prefix.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine can read the \
@@ -71,14 +73,15 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let builder = self.source.builder()?;
         let nodes = builder.look().await?;
-        check_guarded(&nodes)?;
         check_reached(&nodes).await?;
+        let states = State::of_each(&builder, &nodes).await?;
+        check_guarded(&states)?;
 
         output::line("These nodes will be admitted immediately, as one fleet:");
-        listing::print(&nodes);
+        state::print(&states);
         report_larger_quorum(&nodes);
         let mut traces = Traces::find(&builder, &nodes).await?;
-        traces.report(&nodes).await;
+        traces.report(&states).await;
 
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "Are you sure that no client holds a lock on these nodes?", refused)?;
@@ -97,9 +100,13 @@ impl Args {
         }
 
         drop(nodes);
-        let locks = builder.init().await?;
+        let locks = builder.clone().init().await?;
+        let states = State::of_each(&builder, locks.nodes()).await?;
         output::line("Admitted:");
-        listing::print(locks.nodes());
+        state::print(&states);
+
+        // A ZooKeeper would otherwise keep the session until its timeout.
+        locks.shutdown(SHUTDOWN_TIMEOUT).await;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -171,7 +178,7 @@ async fn await_holders<'a>(
 /// Whether every node is admitted, and votes for a client with these settings.
 async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<bool, CliError> {
     let report = builder.preflight(nodes).await?;
-    if !nodes.iter().all(|node| needs_no_change(node.memory_status())) {
+    if !State::of_each(builder, nodes).await?.iter().all(|state| needs_no_change(state.status)) {
         return Ok(false);
     }
 
@@ -188,15 +195,13 @@ fn needs_no_change(status: MemoryStatus) -> bool {
     }
 }
 
-/// An error if no node keeps a marker.
-fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
-    if nodes.iter().any(|node| node.memory_status() != MemoryStatus::Unguarded) {
+/// An error if no node has the restart guard.
+fn check_guarded(nodes: &[State]) -> Result<(), CliError> {
+    if nodes.iter().any(|node| node.status != MemoryStatus::Unguarded) {
         return Ok(());
     }
-    let why = if nodes.iter().all(|node| node.address().starts_with("file://")) {
+    let why = if nodes.iter().all(|node| node.address.starts_with("file://")) {
         "a directory needs no init"
-    } else if nodes.iter().all(|node| node.abilities().durability == Durability::Durable) {
-        "etcd and ZooKeeper keep their locks across restarts, and need no init"
     } else {
         "these nodes have no restart guard (restartGuard = false, a Redis Cluster, or a sharded memcached)"
     };
@@ -208,7 +213,8 @@ fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
 /// An error unless every node can be reached.
 async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
     let mut unreached: Vec<NodeError> = Vec::new();
-    for node in nodes.iter().filter(|node| node.memory_status() == MemoryStatus::Unknown) {
+    for node in nodes.iter().filter(|node| node.memory_status() == MemoryStatus::Unknown || is_ensemble(node))
+    {
         unreached.extend(Arc::clone(node).probe().await.err());
     }
     if unreached.is_empty() {

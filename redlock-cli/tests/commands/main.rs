@@ -22,6 +22,7 @@ mod json;
 mod list;
 mod man;
 mod migrating;
+mod new_ensembles;
 mod node_states;
 mod nodes;
 mod periods;

@@ -76,7 +76,7 @@ fn readers_write_nothing_to_zookeeper_and_see_its_locks() {
         let ran = read(reader);
         assert!(matches!(ran.code, Some(0 | 1)), "{ran}");
     }
-    assert_eq!(ensemble.children("/").unwrap(), ["zookeeper"]);
+    assert_eq!(ensemble.children("/redlock").unwrap(), ["#redlock:id"]);
     // A node that was opened for reading can still be given to a client.
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let node = runtime.block_on(client(&[ensemble.url()]).look()).unwrap().remove(0);

@@ -24,6 +24,7 @@ mod pin;
 mod queue;
 mod record;
 mod release;
+mod restart_guard;
 mod session;
 mod silence;
 mod state;
@@ -42,16 +43,17 @@ use futures::future::BoxFuture;
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::incarnation_of;
 use crate::backend::common::task::Task;
 use crate::backend::common::tls_files::TlsProfile;
+use crate::backend::common::{incarnation_of, quarantine};
 use crate::compact::boxed;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, EnsembleNode, Examination, ExtendRequest, Identity,
-    Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
-    PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
+    Incarnation, Inspection, LateRequests, MarkRequest, MemoryStatus, NamePage, Node, NodeError,
+    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest,
+    Released, Reply, Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -69,7 +71,7 @@ use state::ZooKeeperState;
 /// | `NAME/wait-NUMBER` | with the session | nothing: it is a waiter's place in the queue |
 /// | `NAME/#redlock:pin-NUMBER` | with one request | nothing: it keeps the counter from being removed |
 /// | `#redlock:periods/NAME` | until it is swept | the record of [`once_per`](crate::Lock::once_per) |
-/// | `#redlock:id` | forever | a random id that tells ensembles (and prefixes) apart |
+/// | `#redlock:id` | forever | a random id that tells ensembles (and prefixes) apart; a version above 0 ends its quarantine |
 /// | `#redlock:top` | forever | an upper bound on all fencing counters |
 /// | `#redlock:swept` | forever | the highest counter that was swept; its version changes with each sweep |
 /// | `#redlock:sessions/SESSION` | with the session | nothing; its version says whether the session may still write |
@@ -135,9 +137,14 @@ use state::ZooKeeperState;
 /// a second failure.
 ///
 /// # Lost data
-/// A node that finds that `#redlock:id` has changed refuses new locks for the longest TTL. Holders
-/// can restore their locks in the meantime. A snapshot contains the same id, so restoring one goes
-/// unnoticed.
+/// A ZooKeeper that has returned without its data looks new, while holders may still work. So a new
+/// prefix grants no locks for the longest TTL, counted on the leader's clock from when its first
+/// client has created `#redlock:id`. [`LocksBuilder::init`](crate::LocksBuilder::init) skips the
+/// wait, and [`restart_guard(false)`](crate::LocksBuilder::restart_guard) turns it off.
+///
+/// With or without the restart guard, a running node also waits that long if it finds that the id
+/// has changed. Holders can restore their locks in the meantime. A snapshot contains the same id,
+/// so restoring one goes unnoticed.
 ///
 /// # Requests
 /// Each request takes two round trips. The first sends a `sync` and the reads together, and the
@@ -275,12 +282,18 @@ impl Node for ZooKeeperNode {
         self.run(None, None, |shared| async move {
             let session = shared.session().await?;
             let counter_bound = Some(shared.counter_bound().await?);
+            restart_guard::check_id(&shared).await?;
+
             let mut identity = shared.identity();
             if identity.version.is_none() {
                 identity.version = four_letter_words::version(&shared, session.member).await.ok();
                 shared.saw_version(identity.version.clone());
             }
-            Ok(Identity { ceiling: counter_bound, ..identity })
+            Ok(Identity {
+                ceiling: counter_bound,
+                id_status: Some(shared.quarantine.id_status()),
+                ..identity
+            })
         })
     }
 
@@ -323,7 +336,7 @@ impl Node for ZooKeeperNode {
                 listed => listed.map_err(|error| shared.failed(error))?,
             };
             let names = parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect();
-            Ok(NamePage::new(names, None))
+            Ok(NamePage::last(names, restart_guard::validate_vacancy(&shared).await))
         })
     }
 
@@ -360,6 +373,12 @@ impl Node for ZooKeeperNode {
 
     fn incarnation(&self) -> Option<Incarnation> {
         self.shared.identity().instance.map(incarnation_of)
+    }
+
+    fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
+        let address = Arc::clone(&self.shared.address);
+        let admit = |shared: Arc<ZooKeeperState>| async move { restart_guard::admit(&shared).await };
+        quarantine::mark(&address, request, || self.run(None, None, admit))
     }
 
     fn clock(&self) -> Option<ClockReading> {

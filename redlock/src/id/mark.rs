@@ -62,6 +62,12 @@ pub enum Mark {
 }
 
 impl MarkRequest {
+    /// The request that admits an etcd or ZooKeeper. They keep no marker, and ignore its content.
+    pub(crate) fn init_of_ensemble() -> Self {
+        let node_set = NodeSetConfig::new(0, 0, 1, 1, Duration::ZERO);
+        Self::new(node_set, Mark::Init { incarnation: Incarnation::new(0), floor: 0 })
+    }
+
     /// Creates a request from its fields.
     pub fn new(node_set: NodeSetConfig, mark: Mark) -> Self {
         Self { node_set, mark }

@@ -70,6 +70,8 @@ pub(crate) enum Cause {
     NoCluster,
     /// The restart guard cannot work on this server, which is sharded or has no ids.
     Unguardable,
+    /// The store is new or has lost its data, so a name that it lacks may have a holder.
+    Quarantined,
     /// The node's clients use another quorum of the same nodes.
     OtherQuorum,
 

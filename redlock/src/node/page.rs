@@ -20,6 +20,14 @@ impl NamePage {
         Self { names, next }
     }
 
+    /// Creates the last page that a store has. If the list may still be incomplete, the request for
+    /// a further page fails with the reason.
+    #[cfg(any(feature = "etcd", feature = "zookeeper"))]
+    pub(crate) fn last(names: Vec<LockName>, is_complete: Result<(), NodeError>) -> Self {
+        let Err(error) = is_complete else { return Self::new(names, None) };
+        Self::new(names, Some(Box::pin(std::future::ready(Err(error)))))
+    }
+
     /// The names of this page and of all that follow.
     ///
     /// # Errors

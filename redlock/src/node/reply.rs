@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Description, Incarnation, NodeSetConfig, OwnerId, ReaderEntry, Ticket};
+use super::{Description, IdStatus, Incarnation, NodeSetConfig, OwnerId, ReaderEntry, Ticket};
 
 /// The reply of a node to a request for its vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -196,4 +196,6 @@ pub struct Identity {
     pub roster: Option<Vec<u8>>,
     /// The server processes, as their grants name them. Empty if the store names none.
     pub(crate) processes: Vec<Incarnation>,
+    /// The state of the restart guard on etcd and ZooKeeper. `None` on other stores.
+    pub(crate) id_status: Option<IdStatus>,
 }

@@ -66,6 +66,7 @@
 //! | A server at a Cluster's address has no vote if it belongs to another Cluster, or to none | `ReachedMember::recognize` | | `member_is_refused_only_outside_a_cluster_that_still_exists` |
 //! | **replacement** | | | |
 //! | If a store that has no marker loses its data, a client that notices waits for the old locks to expire | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
+//! | etcd and ZooKeeper grant nothing until their id is as old as the longest lock | `QuarantineTimer::record_id` | | `new_client_waits_until_the_id_is_old_enough` |
 //! | **eviction** | | | |
 //! | A server that is found to evict grants no new lock, until it has stopped and every lock from before has ended | `Eviction::after_check`, `Eviction::risk`, `validation::validate_eviction` | | `evicted_locks_end_before_the_next_grant`, `server_that_begins_to_evict_only_renews` |
 //! | A memcached without `-M` grants a new lock only if its counters, read after the write, show no eviction | `eviction::may_have_evicted` | | `only_zero_counters_rule_out_an_eviction` |

@@ -317,12 +317,13 @@ impl Cell {
 
     pub(crate) fn new_client_asks_for_held_names(self) -> bool {
         // The check for two holders would keep a handle of that client, and so its session.
-        if self.layout == Layout::ZooKeeper && self.event.slows_disk() {
-            return false;
-        }
+        self.layout != Layout::ZooKeeper || !self.event.slows_disk()
+    }
 
-        // A new client cannot know that an empty ensemble has had locks, so it would get them.
-        self.event != Event::Emptied || !self.layout.is_ensemble()
+    /// Whether the clients have the restart guard. A quarantine would hide how soon the clients of
+    /// a single node recover, so an ensemble has it only if it returns empty.
+    pub(crate) fn has_restart_guard(self) -> bool {
+        self.layout.is_fleet() || (self.layout.is_ensemble() && self.event == Event::Emptied)
     }
 
     /// The number of locks, and of leaderships, that each client gives up during the event.

@@ -40,8 +40,8 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         // The margin of a cautious leader leaves less than a second for a renewal.
         Figure::CautiousStopped if serves_throughout(cell) => Some(0.0),
         Figure::CautiousStopped if cell.event.is_election() => Some(0.0),
-        // Only a running client knows that an empty ensemble has had locks, and waits for their
-        // end.
+        // A running client counts the quarantine of an empty ensemble from when it notices the
+        // loss, and a new one from when the first client did.
         Figure::Lag if cell.event == Event::Emptied && cell.layout.is_ensemble() => {
             Some(cell.long_ttl().as_secs_f64() + MAX_LAG)
         }

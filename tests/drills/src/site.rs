@@ -126,9 +126,8 @@ impl Site {
 
 impl Testbed for Site {
     fn configuration(&self) -> String {
-        // A quarantine would hide how soon the clients of a single node recover.
         let table = self.cell.layout.configuration(&self.route.addresses);
-        format!("{table}restartGuard = {}", self.cell.layout.is_fleet())
+        format!("{table}restartGuard = {}\n", self.cell.has_restart_guard())
     }
 
     fn sessions(&self) -> Result<Option<Sessions>> {

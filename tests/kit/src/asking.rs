@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::node::{
-    AcquireRequest, ExtendRequest, Fence, Inspection, Node, NodeError, Raise, RaiseRequest, RefusalReason,
-    ReleaseRequest, Released, Reply,
+    AcquireRequest, ExtendRequest, Fence, Incarnation, Inspection, Mark, MarkRequest, Node, NodeError,
+    NodeSetConfig, Raise, RaiseRequest, RefusalReason, ReleaseRequest, Released, Reply,
 };
 use redlock::{Instant, LockName, OwnerToken, Ttl};
 
@@ -111,4 +111,11 @@ pub fn refusal(vote: Vote, reason: RefusalReason) -> Option<Duration> {
         Ok(Reply::Refused(refusal)) if refusal.reason == reason => refusal.remaining,
         other => panic!("expected a refusal ({reason:?}), found {other:?}"),
     }
+}
+
+/// Ends the quarantine of a new etcd, or of a new prefix on ZooKeeper, as `init` does.
+pub fn admit<N: Node + ?Sized>(node: &Arc<N>) -> Result<(), NodeError> {
+    let node_set = NodeSetConfig::new(0, 0, 1, 1, Duration::ZERO);
+    let init = Mark::Init { incarnation: Incarnation::new(0), floor: 0 };
+    block_on(Arc::clone(node).mark(MarkRequest::new(node_set, init))).map(drop)
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use redlock::testing::servers::{
     EtcdEnsemble, MemcachedServer, RedisCluster, RedisFleet, RedisSentinels, RedisServer, ZooKeeperEnsemble,
 };
@@ -164,7 +164,8 @@ impl Servers {
         })
     }
 
-    /// Removes all data, while the servers keep running.
+    /// Removes all data. The servers keep running, except that an ensemble restarts, because it has
+    /// no command for that.
     pub fn flush(&self) -> Result<()> {
         match self {
             Self::Redis(_) | Self::Sentinel(_) | Self::Cluster(_) => {
@@ -178,7 +179,10 @@ impl Servers {
                 }
             }
             Self::Directory(parent) => fs::remove_dir_all(lock_directory(parent))?,
-            Self::Etcd(_) | Self::ZooKeeper(_) => bail!("an ensemble has no flush"),
+            Self::Etcd(_) | Self::ZooKeeper(_) => {
+                self.erase_all()?;
+                self.restart()?;
+            }
         }
         Ok(())
     }

@@ -5,15 +5,51 @@ use std::sync::Arc;
 
 use redlock::node::{MemoryStatus, Node, Stage};
 use redlock::preflight::{Finding, Severity};
+use redlock::{ObstacleKind, Readiness};
 
 use super::codes;
+use crate::duration::whole_seconds;
 use crate::listing;
+
+const FIRST_WAIT: &str =
+    "run `redlock wait`, or the first client will wait for maxExpiration (30 s by default)";
 
 /// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details
 /// of normal states.
 pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> {
     let has_markers = listing::has_markers(nodes);
     nodes.iter().filter_map(|node| finding(node.as_ref(), has_markers, is_brief)).collect()
+}
+
+/// A finding for each node that is new or in quarantine, but keeps no marker, as on etcd and
+/// ZooKeeper.
+pub(super) fn findings_without_marker(nodes: &[Arc<dyn Node>], readiness: &Readiness) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for node in nodes.iter().filter(|node| node.memory_status() == MemoryStatus::Unguarded) {
+        let Some(obstacle) = readiness.obstacles.iter().find(|one| *one.node == *node.address()) else {
+            continue;
+        };
+
+        let (code, severity, what) = match obstacle.kind {
+            ObstacleKind::Unmarked { .. } if readiness.is_new() => {
+                (codes::NEW_NODE, Severity::Note, "is new, and grants no locks yet".to_owned())
+            }
+            ObstacleKind::Unmarked { .. } => {
+                let what = "has no id for the restart guard, so it may have lost its data";
+                (codes::QUARANTINE, Severity::Warning, what.to_owned())
+            }
+            ObstacleKind::Quarantined { left, .. } => {
+                let what = format!(
+                    "is new or has lost its data, and is quarantined for up to {} s",
+                    whole_seconds(left)
+                );
+                (codes::QUARANTINE, Severity::Warning, what)
+            }
+            _ => continue,
+        };
+        findings.push(codes::finding(code, severity, Some(node.address()), what, Some(FIRST_WAIT)));
+    }
+    findings
 }
 
 fn finding(node: &dyn Node, has_markers: bool, is_brief: bool) -> Option<Finding> {
@@ -44,11 +80,7 @@ fn judge(status: MemoryStatus, has_markers: bool) -> Option<(&'static str, Sever
          was restarted, flushed or promoted";
     Some(match status {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (codes::ADMITTED, Severity::Good, None),
-        MemoryStatus::Unmarked(None) if !has_markers => (
-            codes::NEW_NODE,
-            Severity::Note,
-            Some("run `redlock wait`, or the first client will wait for maxExpiration (30 s by default)"),
-        ),
+        MemoryStatus::Unmarked(None) if !has_markers => (codes::NEW_NODE, Severity::Note, Some(FIRST_WAIT)),
         MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => {
             (codes::QUARANTINE, Severity::Warning, Some(WAIT))
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use redlock::node::{MemoryStatus, Node, NodeError};
 use redlock::{Holder, LockName, LocksBuilder};
 
+use super::state::State;
 use crate::exit::CliError;
-use crate::listing;
 use crate::log;
 use crate::output;
 use crate::permits::readable_name;
@@ -65,7 +65,7 @@ impl<'a> Traces<'a> {
     }
 
     /// Shows the locks with their holders, and warns of the locks that nodes may have forgotten.
-    pub(super) async fn report(&self, nodes: &[Arc<dyn Node>]) {
+    pub(super) async fn report(&self, nodes: &[State]) {
         if !self.unlisted.is_empty() {
             let nodes = self.unlisted.iter().map(|error| &*error.node).collect::<Vec<_>>().join(", ");
             output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
@@ -99,17 +99,14 @@ async fn holder(node: &Arc<dyn Node>, name: &LockName) -> String {
     "an unidentified client".to_owned()
 }
 
-fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
-    let waiting: Vec<_> = nodes
-        .iter()
-        .filter(|node| awaits_admission(node.memory_status()))
-        .map(|node| node.address())
-        .collect();
+fn warn_of_forgotten_locks(nodes: &[State], has_holders: bool) {
+    let waiting: Vec<_> =
+        nodes.iter().filter(|node| awaits_admission(node.status)).map(|node| node.address.as_str()).collect();
     if waiting.is_empty() {
         return;
     }
 
-    if has_holders || listing::has_markers(nodes) {
+    if has_holders || nodes.iter().any(|node| node.was_used) {
         log::info(format_args!(
             "warning: clients have used these nodes, and {} may have forgotten locks that are still held. init cannot \
              see those locks, and lets a second client take them. Stop all clients first, or use `redlock wait` instead",

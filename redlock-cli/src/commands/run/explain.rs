@@ -4,10 +4,11 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use redlock::node::{MemoryStatus, ReaderEntry};
-use redlock::{AcquireError, LockGuard, LockName, Locks};
+use redlock::{AcquireError, LockGuard, LockName, Locks, ObstacleKind};
 use tokio::time::sleep;
 
 use super::Args;
+use crate::listing::is_ensemble;
 use crate::log;
 use crate::permanent_key;
 use crate::self_deadlock::warn_of_self_deadlock;
@@ -48,15 +49,22 @@ impl Args {
 
     /// Checks after each pause, until the wait has a reason that is worth a message.
     async fn next_reason(&self, locks: &Locks, name: &LockName, pause: Duration) -> String {
+        // Only a request shows the quarantine of an etcd or ZooKeeper. It runs from the start of
+        // the wait, so one check is enough.
+        let mut may_hide_quarantine = locks.nodes().iter().any(is_ensemble);
         loop {
             sleep(pause).await;
-            if !self.explains() && !is_quarantined(locks) {
+            let reports_any_outage = self.explains() || is_quarantined(locks);
+            if !reports_any_outage && !may_hide_quarantine {
                 continue;
             }
+            may_hide_quarantine = false;
 
             // The quarantine may end meanwhile.
             let readiness = locks.readiness().await;
-            if !readiness.is_ready() {
+            let has_quarantine =
+                readiness.obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Quarantined { .. }));
+            if !readiness.is_ready() && (reports_any_outage || has_quarantine) {
                 return readiness.to_string();
             }
             if self.explains() {

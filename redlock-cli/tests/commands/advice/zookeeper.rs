@@ -21,6 +21,8 @@ fn with_own_table(ensemble: &ZooKeeperEnsemble, keys: &str, arguments: &[&str]) 
 
 /// Holds the lock `a` until the process is dropped.
 fn hold(urls: &[String]) -> Process {
+    finish(at(urls, &["init", "--yes"])).exits(0);
+
     let job = ["run", "-w", "20", "a", "sh", "-c", "echo held; cat"];
     let mut holder = Process::start(configured(urls, "", &job).stdin(Stdio::piped()));
     assert_eq!(holder.line(), "held");
@@ -60,7 +62,8 @@ fn clash_names_the_znode() {
     let url = [format!("{}/app", ensemble.url())];
     let _holder = hold(&url);
 
-    let ran = finish(configured(&url, "prefix = 'redlock/a'", &["run", "-w", "20", "lock", "true"]));
+    let settings = "prefix = 'redlock/a'\nrestartGuard = false";
+    let ran = finish(configured(&url, settings, &["run", "-w", "20", "lock", "true"]));
     ran.exits(78).reports("/app/redlock/a").reports("is used by another prefix's lock");
 }
 
@@ -83,7 +86,8 @@ fn refused_login_works_where_the_advice_puts_it() {
         finish(configured(&[ensemble.url()], login, JOB)).exits(78).reports("none of the nodes is Redis");
     ran.reports("move the node and these keys to [lock.zookeeper]");
 
-    let moved = with_own_table(&ensemble, &format!("{login}\nprefix = 'private'"), JOB).exits(0);
+    let moved = with_own_table(&ensemble, &format!("{login}\nprefix = 'private'\nrestartGuard = false"), JOB)
+        .exits(0);
     assert_eq!(moved.stderr, "");
     with_own_table(&ensemble, "prefix = 'private'", JOB).exits(78).reports("belong to another user");
 }

@@ -6,9 +6,9 @@ use super::{BuildError, LocksBuilder, WaitFor};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::engine::fleet::monitor::NodeMonitor;
-use crate::engine::fleet::start;
+use crate::engine::fleet::{Driver, start};
 use crate::id::LockName;
-use crate::node::{Node, NodeError};
+use crate::node::{Durability, IdStatus, MarkRequest, MemoryStatus, Node, NodeError};
 use crate::protocol::safety::restart::MaxTtlSource;
 
 /// # Initialising nodes
@@ -20,6 +20,8 @@ impl LocksBuilder {
     /// Use it for new nodes, or to change `maxExpiration` or the list of nodes after all clients
     /// were stopped. If somebody does hold a lock, another client may get it too. A warning names
     /// such locks, as far as the nodes still know them.
+    ///
+    /// On etcd this applies to all prefixes, and on ZooKeeper only to that of this builder.
     ///
     /// Nodes that are already admitted with these settings stay unchanged, so the call can be
     /// repeated, and tests that share servers can call it at the same time. Do not call it whenever
@@ -36,11 +38,18 @@ impl LocksBuilder {
         }
 
         let (driver, settings) = self.connect(WaitFor::All).await?;
-        if let Some(monitor) = NodeMonitor::of(&driver) {
-            if monitor.needs_init() {
-                start::warn_of_held_locks(&driver).await;
-            }
+        let monitor = NodeMonitor::of(&driver);
+        let ensembles = guarded_ensembles(&driver).await.map_err(init_error)?;
+        let has_quarantine = ensembles.iter().any(|(_, status)| status.is_quarantined());
+        if has_quarantine || monitor.as_ref().is_some_and(NodeMonitor::needs_init) {
+            start::warn_of_held_locks(&driver).await;
+        }
 
+        // An ensemble that is old enough for this client may not be for one with a longer TTL.
+        for (ensemble, _) in ensembles {
+            ensemble.mark(MarkRequest::init_of_ensemble()).await.map_err(|error| init_error(vec![error]))?;
+        }
+        if let Some(monitor) = monitor {
             monitor.init().await.map_err(init_error)?;
             monitor.inspect().await;
         }
@@ -71,6 +80,26 @@ impl LocksBuilder {
     ) -> Result<Vec<Result<Vec<LockName>, NodeError>>, BuildError> {
         Ok(start::held_locks(&*self.environment()?, nodes, self.settings.max_node_timeout()).await)
     }
+}
+
+/// Finds the etcd and ZooKeeper nodes that have the restart guard. They keep no marker, so the
+/// monitor does not admit them.
+async fn guarded_ensembles(driver: &Driver) -> Result<Vec<(Arc<dyn Node>, IdStatus)>, Vec<NodeError>> {
+    let mut ensembles = Vec::new();
+    for node in driver.nodes() {
+        let is_durable = node.abilities().durability == Durability::Durable;
+        if !is_durable || node.memory_status() != MemoryStatus::Unguarded {
+            continue;
+        }
+
+        match Arc::clone(node).probe().await.map(|identity| identity.id_status) {
+            Ok(None | Some(IdStatus::Ignored)) => {}
+            Ok(Some(status)) => ensembles.push((Arc::clone(node), status)),
+            Err(error) if driver.restart_guard.is_some() => return Err(vec![error]),
+            Err(_) => {}
+        }
+    }
+    Ok(ensembles)
 }
 
 /// Builds the error for nodes that could not be initialised. It recommends a retry only if all of

@@ -186,8 +186,14 @@ impl LocksBuilder {
         }
         let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
 
-        let nodes = driver.nodes().iter().zip(identities);
-        let nodes = nodes.map(|(node, identity)| NodeState::of(&**node, identity, &*driver.env)).collect();
+        let mut nodes = Vec::new();
+        for (node, identity) in driver.nodes().iter().zip(identities) {
+            let state = NodeState::of(&**node, identity, &*driver.env);
+            nodes.push(match &driver.restart_guard {
+                Some(restart_guard) => state.with_id_status(restart_guard.rules.wanted),
+                None => state,
+            });
+        }
         Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, periods, readiness })
     }
 

@@ -333,6 +333,8 @@ impl NodeConfig {
             Self::Etcd(config) => {
                 let mut config = (**config).clone();
                 config.quarantine = quarantine_timer(settings);
+                config.restart_guard = settings.restart_guard;
+                config.is_read_only = settings.is_read_only;
                 config.takes_locks = !settings.is_read_only;
                 let node = EtcdNode::start(config, env, protections)?;
                 ensembles.push(node.clone());
@@ -342,6 +344,7 @@ impl NodeConfig {
             Self::ZooKeeper(config) => {
                 let mut config = (**config).clone().longest_ttl(settings.max_ttl.get());
                 config.quarantine = Some(quarantine_timer(settings));
+                config.restart_guard = settings.restart_guard;
                 let node = ZooKeeperNode::start(config.for_reader(settings.is_read_only), env, protections)?;
                 ensembles.push(node.clone());
                 node

@@ -28,6 +28,9 @@ pub struct EtcdConfig {
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(crate) quarantine: QuarantineTimer,
+    pub(crate) restart_guard: bool,
+    /// Whether this is a read-only client, which must not write anything when it connects.
+    pub(crate) is_read_only: bool,
     /// Whether the node belongs to a client that takes locks, rather than to an operator's check.
     pub(crate) takes_locks: bool,
 }
@@ -60,6 +63,8 @@ impl EtcdConfig {
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             access: Access::default(),
             quarantine: QuarantineTimer::with_defaults(None),
+            restart_guard: true,
+            is_read_only: false,
             takes_locks: false,
         })
     }

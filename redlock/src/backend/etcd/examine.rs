@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
-use futures::future::{join, join_all, join3};
+use futures::future::{join_all, join3};
 
 use super::failure::{Failure, NO_SPACE, Result, reply_within};
 use super::identity::{Origin as _, unless_denied};
@@ -37,9 +37,11 @@ const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 impl EtcdState {
     /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
+    /// Starts the quarantine of a new store.
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
         let at_request = self.timeline();
-        let (status, top) = join(self.status(until), self.ensemble.call(until, read_top)).await;
+        let (status, top, id) =
+            join3(self.status(until), self.ensemble.call(until, read_top), self.read_id(until)).await;
         let version = status?.map(|status| supported(status.version())).transpose()?;
 
         let top = top.map_err(Failure::harmless)?;
@@ -54,8 +56,11 @@ impl EtcdState {
             None => 0,
         };
 
+        self.follow_id(id?, self.if_missing(), until).await?;
+        let id_status = Some(self.quarantine.id_status());
+
         let instance = top.header().map(|header| format!("{:016x}", header.cluster_id()));
-        Ok(Identity { instance, version, ceiling: Some(counter_bound), ..Identity::default() })
+        Ok(Identity { instance, version, ceiling: Some(counter_bound), id_status, ..Identity::default() })
     }
 
     /// Polls the revision forever, to detect data loss. This lets an idle client get its quarantine

@@ -14,6 +14,10 @@ pub(super) const PERIOD: &[u8] = b"#redlock:period:";
 const DESCRIPTION: &[u8] = b"#redlock:said:";
 /// The key that stores the counter bound, which no fencing counter exceeds.
 pub(super) const TOP: &str = "#redlock:top";
+/// The key of the random id that the store keeps as long as it keeps its locks.
+pub(super) const ID: &str = "#redlock:id";
+/// The key whose lease and value show the age of a new id.
+pub(super) const QUARANTINE: &str = "#redlock:quarantine";
 
 /// The keys of one name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -29,7 +29,15 @@ impl EtcdNode {
             let until = self.shared.env.now().saturating_add(self.shared.timeout.max(MIN_SCAN_TIMEOUT));
             let (names, next) =
                 Arc::clone(&self).run(None, until, |shared, until| shared.names(listed, from, until)).await?;
-            Ok(NamePage::new(names, next.map(|from| self.page(listed, Some(from)))))
+            if next.is_some() || matches!(listed, Listed::Periods) {
+                return Ok(NamePage::new(names, next.map(|from| self.page(listed, Some(from)))));
+            }
+
+            let is_complete = self.run(None, until, |shared, until| async move {
+                shared.check_id(shared.if_missing(), until).await?;
+                Ok(shared.quarantine.validate_vacancy()?)
+            });
+            Ok(NamePage::last(names, is_complete.await))
         })
     }
 }

@@ -49,7 +49,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         let phantom = lock_request(&work, "phantom");
         let fresh = phantom.grant(MINUTE).await.unwrap();
         work.revoke(&phantom.holder, fresh.lease.id, soon()).await.unwrap();
-        let late = txn::create(&phantom.keys, &phantom.holder.owner, fresh.lease.id, None, None);
+        let late = txn::create(&phantom.keys, None, &phantom.holder.owner, fresh.lease.id, None, None);
         let failure = work.txn(late, soon()).await.unwrap_err();
         assert_eq!(failure.kind, NodeErrorKind::NotReady, "{failure:?}");
         assert_eq!(work.read(&phantom.keys, soon()).await.unwrap().lock, None);
@@ -57,7 +57,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         // An unanswered acquire can no longer take effect once its release is reported as settled.
         let given_up = lock_request(&work, "given-up");
         let fresh = given_up.grant(MINUTE).await.unwrap();
-        let late = txn::create(&given_up.keys, &given_up.holder.owner, fresh.lease.id, None, None);
+        let late = txn::create(&given_up.keys, None, &given_up.holder.owner, fresh.lease.id, None, None);
         let request = ReleaseRequest::new(given_up.holder.name.clone(), given_up.holder.owner, Some(soon()));
         let released = Arc::clone(&work).release(request, soon()).await.unwrap();
         assert!(released.settled && !released.was_held, "{released:?}");
@@ -67,7 +67,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         // If a transaction runs twice, the second copy finds the lock that the first one created.
         let twice = lock_request(&work, "twice");
         let mut fresh = twice.grant(MINUTE).await.unwrap();
-        let copy = || txn::create(&twice.keys, &twice.holder.owner, fresh.lease.id, None, None);
+        let copy = || txn::create(&twice.keys, None, &twice.holder.owner, fresh.lease.id, None, None);
         assert_eq!(txn::created(&work.txn(copy(), soon()).await.unwrap()).unwrap(), Created::Done);
         match txn::created(&work.txn(copy(), soon()).await.unwrap()).unwrap() {
             Created::Taken(seen) => {

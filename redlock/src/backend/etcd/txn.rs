@@ -10,7 +10,7 @@ use etcd_client::{
 };
 
 use super::failure::{Failure, Result};
-use super::keys::{Keys, TOP};
+use super::keys::{ID, Keys, TOP};
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::{Description, NodeErrorKind};
 
@@ -54,6 +54,8 @@ pub(super) struct NameState {
     pub(super) counter: Option<Counter>,
     /// The description of the lock's owner.
     pub(super) description: Option<Description>,
+    /// The id of the store.
+    pub(super) store_id: Option<String>,
     /// The store's revision at the time of the read.
     pub(super) revision: i64,
 }
@@ -101,6 +103,8 @@ pub(super) enum Created {
     TooHigh(u64),
     /// The lock is held, possibly by this owner through an earlier copy of the request.
     Taken(NameState),
+    /// The lock is free, but the store does not have the expected id. Nothing was done.
+    OtherStore,
 }
 
 impl Created {
@@ -119,7 +123,7 @@ pub(super) enum Changed {
     Not(Option<Lock>),
 }
 
-fn digits(counter: u64) -> String {
+pub(super) fn digits(counter: u64) -> String {
     format!("{counter:016}")
 }
 
@@ -159,8 +163,8 @@ pub(super) fn read(keys: &Keys) -> Txn {
     Txn::new().and_then(get_all(keys))
 }
 
-fn get_all(keys: &Keys) -> [TxnOp; 3] {
-    [&keys.main, &keys.counter, &keys.description].map(|key| TxnOp::get(&key[..], None))
+fn get_all(keys: &Keys) -> [TxnOp; 4] {
+    [&keys.main[..], &keys.counter, &keys.description, ID.as_bytes()].map(|key| TxnOp::get(key, None))
 }
 
 /// Stores the owner's description beside its lock.
@@ -168,9 +172,11 @@ fn put_description(keys: &Keys, description: Option<&Description>, lease: i64) -
     description.map(|description| put(&keys.description, description.as_str(), lease))
 }
 
-/// Creates the lock if it is free. Otherwise reads the name's current state.
+/// Creates the lock if it is free, and the store has `store_id` if one is given. Otherwise reads
+/// the name's current state.
 pub(super) fn create(
     keys: &Keys,
+    store_id: Option<&str>,
     owner: &OwnerToken,
     lease: i64,
     count: Option<CounterUpdate>,
@@ -201,7 +207,9 @@ pub(super) fn create(
         }
     };
 
-    Txn::new().when([is_free(keys)]).and_then(grant).or_else(get_all(keys))
+    let mut conditions = vec![is_free(keys)];
+    conditions.extend(store_id.map(|id| Compare::value(ID, CompareOp::Equal, id)));
+    Txn::new().when(conditions).and_then(grant).or_else(get_all(keys))
 }
 
 /// Runs `writes`, unless the name has no counter and the counter bound is too far ahead of `now`.
@@ -329,15 +337,23 @@ pub(super) fn name_state(reply: &TxnResponse) -> Result<NameState> {
     }
 
     let results = reply.op_responses();
-    let [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(description)] =
-        &results[..]
+    let [
+        TxnOpResponse::Get(lock),
+        TxnOpResponse::Get(counter),
+        TxnOpResponse::Get(description),
+        TxnOpResponse::Get(id),
+    ] = &results[..]
     else {
         return Err(Failure::unexpected("a read returned an unexpected result"));
     };
 
     let lock = lock_of(lock);
     let description = lock.as_ref().and_then(|lock| description_on(description, lock.lease));
-    Ok(NameState { lock, counter: counter_of(counter)?, description, revision })
+    Ok(NameState { lock, counter: counter_of(counter)?, description, store_id: store_id_of(id), revision })
+}
+
+pub(super) fn store_id_of(reply: &GetResponse) -> Option<String> {
+    reply.kvs().first().map(|key| String::from_utf8_lossy(key.value()).into_owned())
 }
 
 /// Returns the description in `reply`, if it belongs to the lock on `lease`.
@@ -352,11 +368,12 @@ pub(super) fn description_on(reply: &GetResponse, lease: i64) -> Option<Descript
 
 /// Parses the reply to [`create`].
 pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
-    if !reply.succeeded() {
-        return name_state(reply).map(Created::Taken);
+    if reply.succeeded() {
+        return grant_of(reply);
     }
 
-    grant_of(reply)
+    let stored = name_state(reply)?;
+    Ok(if stored.lock.is_some() { Created::Taken(stored) } else { Created::OtherStore })
 }
 
 /// Follows the nested transactions of a free lock to the branch that ran. It has either written the

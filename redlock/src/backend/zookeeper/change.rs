@@ -11,6 +11,7 @@ use super::opening::number;
 use super::paths::NamePaths;
 use super::pin::{Pin, Pinning, failed_at};
 use super::record::{Counter, Holder};
+use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
 use super::swept::Swept;
@@ -84,10 +85,11 @@ impl LockRequest {
     pub(super) async fn run(self, shared: &ZooKeeperState) -> Result<Reply, NodeError> {
         let session = &*shared.session().await?;
         shared.check_ttl(session, self.ttl.get())?;
-        if matches!(self.kind, RequestKind::Acquire(_))
-            && let Some(refusal) = shared.quarantine.refusal()
-        {
-            return Ok(refusal);
+        if matches!(self.kind, RequestKind::Acquire(_)) {
+            restart_guard::check_id(shared).await?;
+            if let Some(refusal) = shared.quarantine.refusal() {
+                return Ok(refusal);
+            }
         }
         let paths = &shared.tree.name(&self.name);
 

@@ -32,6 +32,7 @@ pub struct ZooKeeperConfig {
     pub(super) longest_ttl: Duration,
     /// The quarantine after data loss. If `None`, it is derived from `longest_ttl`.
     pub(crate) quarantine: Option<QuarantineTimer>,
+    pub(crate) restart_guard: bool,
     /// Whether this is a read-only client, which must not write anything when it connects.
     pub(super) for_reader: bool,
 }
@@ -172,6 +173,7 @@ impl ZooKeeperConfig {
             touch_delay: Self::DEFAULT_TOUCH_DELAY,
             longest_ttl: Duration::from_secs(30),
             quarantine: None,
+            restart_guard: true,
             for_reader: false,
         })
     }

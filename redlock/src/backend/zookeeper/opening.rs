@@ -7,14 +7,14 @@ use zookeeper_client::{Client, CreateMode, Error};
 use super::candidate::Candidate;
 use super::clash;
 use super::failure::EPHEMERAL_ON_LOCAL_SESSION;
+use super::restart_guard::{identify, read_id};
 use super::session::{Session, found};
 use super::state::ZooKeeperState;
 use super::sweep::sweep_at_start;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::failure::Failure;
-use crate::env::fresh_owner;
 use crate::id::Instant;
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::NodeError;
 
 /// The ephemeral znode of a session.
 #[derive(Clone)]
@@ -47,9 +47,16 @@ pub(super) async fn activate(
     credentials: Option<&Credentials>,
 ) -> Result<(), Failure> {
     let session = &chosen.session;
+
+    // The version is read again only on demand.
+    shared.saw_version(None);
+
     let Some(marker) = &chosen.marker else {
-        shared.saw_id(chosen.identity.id.clone());
-        return timed_set_up(shared, credentials, check_access(shared, session)).await;
+        let checks = async {
+            let (access, id) = join(check_access(shared, session), read_id(shared, &session.client)).await;
+            access.and(id).map(drop)
+        };
+        return timed_set_up(shared, credentials, checks).await;
     };
 
     let registering = session.registered.get_or_try_init(|| register(shared, session, marker));
@@ -128,7 +135,7 @@ async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -
     let fencing = fence_off(shared, client, &marker.path);
     let (fenced, top, id, ()) =
         join4(fencing, read_top(shared, client), identify(shared, client), sweep).await;
-    fenced.and(top).and(id)
+    fenced.and(top).and(id).map(drop)
 }
 
 pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) -> Result<Marker, Failure> {
@@ -165,7 +172,7 @@ async fn fence_off(shared: &ZooKeeperState, client: &Client, own: &str) -> Resul
     Ok(())
 }
 
-async fn create_if_missing(
+pub(super) async fn create_if_missing(
     shared: &ZooKeeperState,
     client: &Client,
     path: &str,
@@ -206,22 +213,4 @@ async fn read_top(shared: &ZooKeeperState, client: &Client) -> Result<(), Failur
 /// Parses a decimal number. Returns 0 for any other data.
 pub(super) fn number(data: &[u8]) -> u64 {
     std::str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
-}
-
-/// Reads the ensemble's id, and creates one if there is none.
-async fn identify(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
-    let path = shared.tree.identity();
-    let (data, _) = loop {
-        if let Some(found) = found(client.get_data(&path).await)? {
-            break found;
-        }
-
-        // Another client may create the id first, so the loop reads it again.
-        let random = fresh_owner(&*shared.env)
-            .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?;
-        create_if_missing(shared, client, &path, random.to_hex().as_bytes()).await?;
-    };
-
-    shared.saw_id(Some(String::from_utf8_lossy(&data).into_owned()));
-    Ok(())
 }

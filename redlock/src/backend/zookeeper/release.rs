@@ -11,6 +11,7 @@ use super::clash;
 use super::failure::is_conflict;
 use super::paths::NamePaths;
 use super::record::Holder;
+use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
@@ -102,7 +103,7 @@ impl ZooKeeperState {
 
         let counter = seen.counter_value();
         let Some(lock) = &seen.lock else {
-            self.quarantine.validate_vacancy().map_err(|failure| failure.to_error(&self.address))?;
+            restart_guard::validate_vacancy(self).await?;
 
             // No client could acquire such a name, so it is not free.
             let foreign_data = || seen.has_foreign_data.then(|| wrong_type(self, &paths.name));

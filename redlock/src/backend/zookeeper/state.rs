@@ -28,7 +28,7 @@ use crate::id::{Instant, Ttl};
 use crate::node::{ClockReading, Effect, Identity, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::history::History;
-use crate::protocol::safety::replacement::{QuarantineTimer, has_lost_id};
+use crate::protocol::safety::replacement::{AgedId, QuarantineTimer};
 
 pub(super) struct ZooKeeperState {
     pub(super) address: Arc<str>,
@@ -73,7 +73,7 @@ impl ZooKeeperState {
             state: Connectivity::new(),
             needs_session: watch::Sender::new(true),
             attempts: Attempts::default(),
-            quarantine: Quarantine::new(&address, &env, timer),
+            quarantine: Quarantine::new(&address, &env, timer).with_restart_guard(config.restart_guard),
             strays: StrayLog::default(),
             last_credentials: Mutex::default(),
             history: Mutex::default(),
@@ -178,6 +178,12 @@ impl ZooKeeperState {
         self.clock().map_or(0, |clock| clock.at(self.env.now()))
     }
 
+    /// The leader's time at this node's latest write, in milliseconds.
+    pub(super) fn last_write_millis(&self) -> Option<i64> {
+        let clock = self.clock()?;
+        Some(i64::try_from(clock.taken.as_micros()).ok()?.saturating_add(clock.least) / 1_000)
+    }
+
     /// Records the leader's time from the reply to a write. The time is in whole milliseconds.
     pub(super) fn saw_time(&self, millis: i64, sent: Instant, received: Instant) {
         let Ok(millis) = u64::try_from(millis) else { return };
@@ -228,15 +234,11 @@ impl ZooKeeperState {
         lock(&self.identity).clone()
     }
 
-    /// Records the ensemble id that a new session has read, and starts the quarantine if it has
-    /// changed. Call this before the session serves requests.
-    pub(super) fn saw_id(&self, id: Option<String>) {
-        if has_lost_id(self.identity().instance.as_deref(), id.as_deref()) {
-            self.quarantine.begin();
-        }
-
-        // This clears the version, which is read again only on demand.
-        *lock(&self.identity) = Identity { instance: id, ..Identity::default() };
+    /// Records the ensemble's id, and starts the quarantine if it is young or has changed. Call
+    /// this before a new session serves requests.
+    pub(super) fn saw_id(&self, found: Option<AgedId<'_>>, stored_age: Duration) {
+        self.quarantine.record_id(found, stored_age);
+        lock(&self.identity).instance = found.map(|found| found.id.to_owned());
     }
 
     pub(super) fn saw_version(&self, version: Option<String>) {

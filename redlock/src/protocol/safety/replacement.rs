@@ -1,9 +1,11 @@
-//! Detects data loss in stores that have no marker, so that a running client does not acquire a
-//! lock that the store has forgotten.
+//! Detects data loss in stores that have no marker, so that a client does not acquire a lock that
+//! the store has forgotten. Two rules start a quarantine:
 //!
-//! Detection relies on what the client saw earlier, so a newly started client cannot notice a loss.
-//! The old store may have granted locks right up to the moment the client notices, so the
-//! quarantine starts at that moment.
+//! * **A running client** compares the store with what it saw earlier. The old store may have
+//!   granted locks right up to the moment the client notices, so the quarantine starts then.
+//! * **Every client** of etcd and ZooKeeper reads the age of an id that the first client has
+//!   stored. Any loss happened before the id was created, so the quarantine counts from then. Each
+//!   client applies its own length, so clients need not agree on one.
 
 use std::time::Duration;
 
@@ -11,17 +13,32 @@ use super::restart::DEFAULT_MAX_TTL;
 use crate::id::{Instant, Ttl};
 use crate::protocol::DriftFactor;
 
-/// The period during which a client does not acquire new locks from a replaced store.
+/// The age of an id on a store for which an operator has confirmed that nobody holds a lock.
+pub(crate) const ADMITTED: Duration = Duration::MAX;
+
+/// The id that a store keeps as long as it keeps its locks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct AgedId<'a> {
+    pub(crate) id: &'a str,
+    /// A lower bound on the time since the id was created, or [`ADMITTED`].
+    pub(crate) age: Duration,
+}
+
+/// The period during which a client does not acquire new locks from a new or replaced store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QuarantineTimer {
     length: Duration,
-    ends: Instant,
+    /// The end of the quarantine for a loss that this client has noticed.
+    after_loss: Instant,
+    /// The time at which the store's id is old enough.
+    after_creation: Instant,
 }
 
 impl QuarantineTimer {
     /// Creates a timer that is not running yet. Its length covers the longest TTL plus clock drift.
     pub(crate) fn new(max_ttl: Ttl, drift: DriftFactor) -> Self {
-        Self { length: max_ttl.get().saturating_add(drift.allowance(max_ttl)), ends: Instant::from_nanos(0) }
+        let length = max_ttl.get().saturating_add(drift.allowance(max_ttl));
+        Self { length, after_loss: Instant::from_nanos(0), after_creation: Instant::from_nanos(0) }
     }
 
     /// The timer of a node that was started without a client's settings.
@@ -29,13 +46,50 @@ impl QuarantineTimer {
         Self::new(max_ttl.unwrap_or(DEFAULT_MAX_TTL), DriftFactor::DEFAULT)
     }
 
+    pub(crate) fn length(&self) -> Duration {
+        self.length
+    }
+
     pub(crate) fn begin(&mut self, now: Instant) {
-        self.ends = now.saturating_add(self.length);
+        self.after_loss = now.saturating_add(self.length);
+    }
+
+    /// Ends the quarantine, because an operator has confirmed that nobody holds a lock.
+    pub(crate) fn end(&mut self) {
+        self.after_loss = Instant::from_nanos(0);
+        self.after_creation = Instant::from_nanos(0);
+    }
+
+    /// Records the id that the store has now. `earlier` is the one that this client read before.
+    pub(crate) fn record_id(&mut self, now: Instant, earlier: Option<&str>, found: AgedId<'_>) {
+        let old_enough_at = now.saturating_add(self.length.saturating_sub(found.age));
+        if earlier != Some(found.id) {
+            self.after_creation = old_enough_at;
+            return;
+        }
+
+        // Only an admission during this quarantine covers the loss that caused it. A store that was
+        // admitted all along may be a snapshot, or another store at the same address.
+        if found.age == ADMITTED && self.is_id_young(now) {
+            return self.end();
+        }
+
+        // Each age is a lower bound, so the greatest counts. An election in etcd resets the age.
+        self.after_creation = self.after_creation.min(old_enough_at);
+    }
+
+    pub(crate) fn is_id_young(&self, now: Instant) -> bool {
+        now < self.after_creation
+    }
+
+    pub(crate) fn follows_loss(&self, now: Instant) -> bool {
+        now < self.after_loss
     }
 
     /// The remaining quarantine, or `None` if the store may grant locks.
     pub(crate) fn left(&self, now: Instant) -> Option<Duration> {
-        (now < self.ends).then(|| self.ends.saturating_since(now))
+        let ends = self.after_loss.max(self.after_creation);
+        (now < ends).then(|| ends.saturating_since(now))
     }
 }
 
@@ -105,6 +159,48 @@ mod tests {
         timer.begin(at(1_000));
         assert_eq!(timer.left(at(31_301)), Some(Duration::from_millis(1)));
         assert_eq!(timer.left(at(31_302)), None);
+    }
+
+    fn aged(id: &str, millis: u64) -> AgedId<'_> {
+        AgedId { id, age: Duration::from_millis(millis) }
+    }
+
+    #[test]
+    fn new_client_waits_until_the_id_is_old_enough() {
+        for (age, left) in [(0, Some(30_302)), (30_301, Some(1)), (30_302, None)] {
+            let mut timer = QuarantineTimer::with_defaults(None);
+            timer.record_id(at(1_000), None, aged("a", age));
+            assert_eq!(timer.left(at(1_000)), left.map(Duration::from_millis), "{age}");
+        }
+    }
+
+    #[test]
+    fn only_another_id_prolongs_the_wait() {
+        let mut timer = QuarantineTimer::with_defaults(None);
+        timer.record_id(at(0), None, aged("a", 0));
+
+        timer.record_id(at(10_000), Some("a"), aged("a", 0));
+        assert_eq!(timer.left(at(10_000)), Some(Duration::from_millis(20_302)));
+        timer.record_id(at(10_000), Some("a"), aged("a", 20_000));
+        assert_eq!(timer.left(at(10_000)), Some(Duration::from_millis(10_302)));
+        timer.record_id(at(10_000), Some("a"), aged("b", 0));
+        assert_eq!(timer.left(at(10_000)), Some(Duration::from_millis(30_302)));
+    }
+
+    #[test]
+    fn only_an_admission_during_the_quarantine_ends_it_after_a_loss() {
+        let admitted = AgedId { id: "b", age: ADMITTED };
+        for (first, later, is_over) in [
+            (aged("b", 0), admitted, true),
+            (admitted, admitted, false),
+            (aged("b", 0), aged("b", 60_000), false),
+        ] {
+            let mut timer = QuarantineTimer::with_defaults(None);
+            timer.begin(at(0));
+            timer.record_id(at(0), Some("a"), first);
+            timer.record_id(at(1), Some("b"), later);
+            assert_eq!(timer.left(at(1)).is_none(), is_over, "{first:?}, then {later:?}");
+        }
     }
 
     #[test]

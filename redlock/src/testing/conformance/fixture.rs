@@ -9,7 +9,7 @@ use super::client::{Claim, Client, fence};
 use super::stage::Stage;
 use crate::env::fresh_owner;
 use crate::id::{Instant, LockName, Ttl};
-use crate::node::{AcquireRequest, MemoryStatus, QueuePlace};
+use crate::node::{AcquireRequest, IdStatus, MemoryStatus, QueuePlace};
 
 /// The time for which a check confirms that nothing changes.
 pub(super) const MOMENT: Duration = Duration::from_millis(60);
@@ -219,7 +219,15 @@ impl Fixture {
     pub(super) async fn be_ready(&self) -> TestResult {
         self.eventually("a store that answers both clients", async || {
             for client in [&self.stage.one, &self.stage.other, &self.stage.elsewhere] {
-                if let Err(violation) = client.probe().await {
+                let identity = match client.probe().await {
+                    Ok(identity) => identity,
+                    Err(violation) => return Ok(Err(violation.found)),
+                };
+
+                // A new etcd or ZooKeeper has a quarantine, but no marker.
+                if identity.id_status.is_some_and(IdStatus::is_quarantined)
+                    && let Err(violation) = self.stage.init(client).await
+                {
                     return Ok(Err(violation.found));
                 }
             }

@@ -15,6 +15,9 @@ use super::{ServerError, error::eventually, home::failed, lock_user, port};
 ///
 /// Heartbeats take 50 ms and elections 500 ms, so that a failover is fast. The shortest lease is
 /// therefore one second.
+///
+/// It grants locks at once, as after [`init`](crate::LocksBuilder::init). To test a quarantine,
+/// delete the key `#redlock:id`.
 pub struct EtcdEnsemble {
     members: Vec<EtcdMember>,
     options: EtcdOptions,
@@ -62,6 +65,11 @@ impl EtcdEnsemble {
         members.iter().try_for_each(EtcdMember::wait_until_ready)?;
 
         let ensemble = Self { members, options: options.clone(), password };
+
+        // An id without a quarantine is what `init` leaves.
+        let id = lock_user::new_password().map_err(|error| failed("etcd", "draw an id", error))?;
+        ensemble.admit(&id)?;
+
         if options.auth {
             ensemble.enable_auth()?;
         }

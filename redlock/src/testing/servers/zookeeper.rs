@@ -15,6 +15,9 @@ pub use member::ZooKeeperMember;
 /// other tests.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The prefixes that have no quarantine: the default, and that of due.
+const ADMITTED_PREFIXES: &[&str] = &["redlock", "due:lock"];
+
 /// Where distributions install the jars. `ZOOKEEPER_HOME` takes precedence.
 const USUAL_JARS: &[&str] =
     &["/usr/share/java/zookeeper.jar", "/usr/share/zookeeper", "/opt/zookeeper", "/usr/local/zookeeper"];
@@ -96,7 +99,14 @@ impl ZooKeeperOptions {
         // Start all members before waiting, because none is ready without a majority.
         members.iter().try_for_each(ZooKeeperMember::launch)?;
         members.iter().try_for_each(|member| member.wait_until_ready(START_TIMEOUT))?;
-        Ok(ZooKeeperEnsemble { members })
+
+        // A server that demands a login refuses the fixture's session.
+        let needs_login = self.settings.iter().any(|line| line == "enforce.auth.enabled=true");
+        let ensemble = ZooKeeperEnsemble { members };
+        if !needs_login {
+            ensemble.query(|member| member.admit(ADMITTED_PREFIXES))?;
+        }
+        Ok(ensemble)
     }
 }
 
@@ -105,6 +115,9 @@ fn free_port() -> Result<u16, ServerError> {
 }
 
 /// A ZooKeeper ensemble for a test. Dropping it kills its members and removes their directories.
+///
+/// The prefixes `redlock` and `due:lock` grant locks at once, as after
+/// [`init`](crate::LocksBuilder::init). Any other prefix needs that call, or waits once.
 #[derive(Debug)]
 pub struct ZooKeeperEnsemble {
     members: Vec<ZooKeeperMember>,

@@ -13,6 +13,7 @@ mod mixed;
 mod races;
 mod relay;
 mod replies;
+pub(crate) mod restart_guard;
 mod restored;
 mod silence;
 mod starting;

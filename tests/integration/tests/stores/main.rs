@@ -10,6 +10,7 @@ mod file_node;
 mod formats;
 mod hosting;
 mod memcached_node;
+mod new_ensembles;
 mod outages;
 mod preflight;
 mod promises;

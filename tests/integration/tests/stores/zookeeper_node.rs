@@ -27,7 +27,7 @@ use redlock::testing::real_env;
 use redlock::testing::servers::ZooKeeperEnsemble;
 use redlock::{Instant, Protections};
 use redlock_testkit::asking::{
-    acquisition, counter, extend, from_now, is_granted, look, millis, name, release_behind,
+    acquisition, admit, counter, extend, from_now, is_granted, look, millis, name, release_behind,
 };
 use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually};
@@ -68,11 +68,13 @@ fn start(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
     ZooKeeperNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
 }
 
-/// A node that is connected.
+/// A node that is connected, and whose prefix has no quarantine.
 fn connected(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
     let node = start(config);
     // The first session of a new JVM may take longer than the connect timeout.
-    eventually("the node is connected", || block_on(Arc::clone(&node).probe()).is_ok());
+    eventually("the node is connected", || {
+        block_on(Arc::clone(&node).probe()).is_ok() && admit(&node).is_ok()
+    });
     node
 }
 

@@ -131,7 +131,9 @@ impl Readiness {
 
         // Add no advice if a node lacks a marker, because the next client will start its quarantine
         // automatically.
-        if snapshot.nodes.iter().any(|node| matches!(node.status, MemoryStatus::Unmarked(_))) {
+        let has_new_node = self.obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Unmarked { .. }));
+        if has_new_node || snapshot.nodes.iter().any(|node| matches!(node.status, MemoryStatus::Unmarked(_)))
+        {
             return Ok(());
         }
 

@@ -6,13 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryFutureExt as _;
 use futures::future::{Either, join_all, select};
 
 use crate::engine::fleet::Driver;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};
-use crate::node::{Code, NamePage, Node, NodeError, NodeErrorKind};
+use crate::node::{Cause, Code, Node, NodeError, NodeErrorKind};
 use crate::telemetry::events;
 
 /// The minimum time that a node gets to list its locks.
@@ -80,7 +79,7 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Resu
 /// The caller must set a timeout, because the retries have no limit.
 async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
     let mut names = loop {
-        match Arc::clone(node).list().and_then(NamePage::into_all).await {
+        match known_names(node).await {
             // Retry after a pause. Another client has changed the marker, and the backend is
             // rereading it.
             Err(error) if error.kind == NodeErrorKind::NotReady => {
@@ -99,8 +98,25 @@ async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>,
             Ok(_) => {}
             // The key is not a lock.
             Err(error) if error.kind == NodeErrorKind::WrongType => {}
+            // The node lacks the name, and cannot tell whether it has forgotten a holder.
+            Err(error) if error.cause == Cause::Quarantined => {}
             Err(error) => return Err(error),
         }
     }
     Ok(held)
+}
+
+/// The names that a node lists. A node in quarantine may have forgotten others.
+async fn known_names(node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
+    let mut names = Vec::new();
+    let mut next = Some(Arc::clone(node).list());
+    while let Some(request) = next {
+        let page = match request.await {
+            Err(error) if error.cause == Cause::Quarantined => break,
+            page => page?,
+        };
+        names.extend(page.names);
+        next = page.next;
+    }
+    Ok(names)
 }

@@ -7,7 +7,7 @@ use super::LockView;
 use crate::engine::fleet::readiness::{ObstacleKind, Readiness};
 use crate::engine::period::{Period, PeriodError};
 use crate::env::Env;
-use crate::node::{Identity, MemoryStatus, Node, NodeError};
+use crate::node::{IdStatus, Identity, Incarnation, Marker, MemoryStatus, Node, NodeError, NodeSetConfig};
 use crate::protocol::Quorum;
 
 /// The state of all nodes, and what they say about some locks. Returned by
@@ -37,7 +37,8 @@ pub struct NodeState {
     pub address: Arc<str>,
     /// The node's identity, or why it cannot be reached.
     pub identity: Result<Identity, NodeError>,
-    /// The known state of the node's data, which decides whether it may grant.
+    /// The known state of the node's data, which decides whether it may grant. etcd and ZooKeeper
+    /// keep no marker, so their restart guard is shown as a marker with this client's settings.
     pub memory_status: MemoryStatus,
     /// The remaining quarantine time, by its own clock; `None` if it is not in quarantine.
     pub quarantined_for: Option<Duration>,
@@ -97,6 +98,21 @@ impl NodeState {
         };
 
         Self { address: node.address().into(), identity, memory_status, quarantined_for, clock_ahead }
+    }
+
+    /// Shows the restart guard of an etcd or ZooKeeper in the terms of a marker.
+    pub(crate) fn with_id_status(self, settings: NodeSetConfig) -> Self {
+        let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(0), settings, 0, floor));
+
+        match self.identity.as_ref().ok().and_then(|identity| identity.id_status) {
+            None | Some(IdStatus::Ignored) => self,
+            Some(IdStatus::Missing) => Self { memory_status: MemoryStatus::Unmarked(None), ..self },
+            Some(IdStatus::Lost) => Self { memory_status: MemoryStatus::Unmarked(Some(settings)), ..self },
+            Some(IdStatus::Young(left)) => {
+                Self { memory_status: marked(None), quarantined_for: Some(left), ..self }
+            }
+            Some(IdStatus::Old) => Self { memory_status: marked(Some(0)), ..self },
+        }
     }
 }
 

@@ -129,6 +129,13 @@ impl EtcdEnsemble {
         Ok(leases)
     }
 
+    /// Stores the id of the restart guard, before authentication is enabled.
+    pub(super) fn admit(&self, id: &str) -> Result<(), ServerError> {
+        let key = BASE64_STANDARD.encode("#redlock:id");
+        let value = BASE64_STANDARD.encode(id);
+        self.send("kv/put", &format!(r#"{{"key":"{key}","value":"{value}"}}"#), None).map(drop)
+    }
+
     /// Creates a user with exactly the permissions that the library documents, and enables
     /// authentication.
     pub(super) fn enable_auth(&self) -> Result<(), ServerError> {

@@ -98,6 +98,11 @@ impl ZooKeeperMember {
         operator::data(self.port, path).map_err(|error| self.failed("read a znode", error))
     }
 
+    /// Stores what `init` leaves below these prefixes.
+    pub(super) fn admit(&self, prefixes: &[&str]) -> Result<(), ServerError> {
+        operator::admit(self.port, prefixes).map_err(|error| self.failed("admit its prefixes", error))
+    }
+
     /// Kills the process if it is running, and starts a new one with the same port and files. Does
     /// not wait for it.
     ///

@@ -1,17 +1,24 @@
-//! Inspects a server by four-letter commands, and by reads in ZooKeeper's protocol. Each uses a new
-//! connection.
+//! Inspects a server by four-letter commands, and by requests in ZooKeeper's protocol. Each uses a
+//! new connection.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use crate::testing::servers::lock_user;
+
 const TIMEOUT: Duration = Duration::from_secs(3);
+const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
+const SET_DATA: i32 = 5;
 const GET_CHILDREN: i32 = 8;
 const SYNC: i32 = 9;
 const CLOSE: i32 = -11;
 const NO_NODE: i32 = -101;
 const NO_AUTH: i32 = -102;
+const NODE_EXISTS: i32 = -110;
+const ALL_PERMISSIONS: i32 = 31;
+const ANY_VERSION: i32 = -1;
 
 fn open(port: u16) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), TIMEOUT)?;
@@ -43,8 +50,51 @@ pub(super) fn data(port: u16, path: &str) -> io::Result<Option<Vec<u8>>> {
     buffer(&mut body.as_slice()).map(Some)
 }
 
-/// Opens a session, reads the data or the children at `path`, and closes the session.
-fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
+/// Gives each prefix a random id with a version above 0. Idempotent.
+pub(super) fn admit(port: u16, prefixes: &[&str]) -> io::Result<()> {
+    let mut requests = Vec::new();
+    for prefix in prefixes {
+        let path = format!("/{prefix}/#redlock:id");
+        let id = lock_user::new_password()?;
+        requests.extend([creation(&format!("/{prefix}"), ""), creation(&path, &id), rewrite(&path, &id)]);
+    }
+
+    let mut stream = open_session(port)?;
+    for request in requests {
+        send(&mut stream, &request)?;
+        let reply = receive(&mut stream)?;
+        match number(&mut after_header(&reply)?)? {
+            0 | NODE_EXISTS => {}
+            code => return Err(unexpected(code)),
+        }
+    }
+    close_session(stream)
+}
+
+/// The request for a persistent znode that is open to everybody.
+fn creation(path: &str, data: &str) -> Vec<u8> {
+    let mut body = request(1, CREATE);
+    put(&mut body, path);
+    put(&mut body, data);
+
+    // The list of permissions has one entry, and is followed by the flags.
+    body.extend(1_i32.to_be_bytes());
+    body.extend(ALL_PERMISSIONS.to_be_bytes());
+    put(&mut body, "world");
+    put(&mut body, "anyone");
+    body.extend(0_i32.to_be_bytes());
+    body
+}
+
+fn rewrite(path: &str, data: &str) -> Vec<u8> {
+    let mut body = request(1, SET_DATA);
+    put(&mut body, path);
+    put(&mut body, data);
+    body.extend(ANY_VERSION.to_be_bytes());
+    body
+}
+
+fn open_session(port: u16) -> io::Result<TcpStream> {
     let mut stream = open(port)?;
 
     // The fields are: protocol version, last zxid, timeout, session id, password, and the read-only
@@ -58,6 +108,18 @@ fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
     hello.extend([0; 17]);
     send(&mut stream, &hello)?;
     receive(&mut stream)?;
+    Ok(stream)
+}
+
+fn close_session(mut stream: TcpStream) -> io::Result<()> {
+    send(&mut stream, &request(3, CLOSE))?;
+    let _ = receive(&mut stream);
+    Ok(())
+}
+
+/// Opens a session, reads the data or the children at `path`, and closes the session.
+fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
+    let mut stream = open_session(port)?;
 
     // Get the latest state, even from a server that lags behind.
     let mut sync = request(1, SYNC);
@@ -70,16 +132,24 @@ fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
     question.push(0);
     send(&mut stream, &question)?;
     let reply = receive(&mut stream)?;
-    send(&mut stream, &request(3, CLOSE))?;
-    let _ = receive(&mut stream);
+    close_session(stream)?;
 
-    let mut rest = reply.get(12..).ok_or(io::ErrorKind::UnexpectedEof)?;
+    let mut rest = after_header(&reply)?;
     match number(&mut rest)? {
         0 => Ok(Some(rest.to_vec())),
         NO_NODE => Ok(None),
         NO_AUTH => Err(io::ErrorKind::PermissionDenied.into()),
-        code => Err(io::Error::other(format!("the server answered with code {code}"))),
+        code => Err(unexpected(code)),
     }
+}
+
+/// The part of a reply that begins with its error code.
+fn after_header(reply: &[u8]) -> io::Result<&[u8]> {
+    reply.get(12..).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+fn unexpected(code: i32) -> io::Error {
+    io::Error::other(format!("the server answered with code {code}"))
 }
 
 fn request(id: i32, operation: i32) -> Vec<u8> {

@@ -143,9 +143,14 @@ impl Fixture {
     }
 
     fn reply_after_the_lease_grants_nothing(&self) {
+        let earlier = self.relay.calls("Txn");
         let env = MovedEnv::new();
         let config = EtcdConfig::new([&self.relay.address]).unwrap().connect_timeout(CONNECT_TIMEOUT);
         let node = EtcdNode::start(config, env.clone(), Protections::default()).unwrap();
+
+        // A starting node reads the store's id in a transaction too.
+        eventually("the node has started", || self.relay.calls("Txn") > earlier);
+        lock_once(&node, "first", 1);
 
         self.relay.before_next("Txn", move || env.skip(millis(60_000)));
         let error = acquire(&node, "late", 1, 60_000).unwrap_err();

@@ -41,7 +41,16 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
 
         let began = Instant::now();
         fault(&fixture.servers).unwrap();
-        if survival == Survival::Guarded {
+        if survival == Survival::Ended {
+            // An `init` does not end the wait of a client that notices the loss only afterwards.
+            eventually("the old client is in quarantine", || {
+                old_client
+                    .lock(name)
+                    .try_acquire()
+                    .is_err_and(|error| error.to_string().contains("quarantine"))
+            });
+        }
+        if matches!(survival, Survival::Guarded | Survival::Ended) {
             pass_quarantine(fixture, began);
         }
 
@@ -118,11 +127,12 @@ fn assert_survival(fixture: &Fixture, name: &str, fault: Fault, survival: Surviv
 
     // The later reader renews first, so the earlier one meets a greater token that is no rival's.
     for guard in uncontested.iter().rev() {
-        assert_eq!(renew(guard).is_err(), survival == Survival::Lost, "{guard:?}");
+        assert_eq!(renew(guard).is_err(), matches!(survival, Survival::Lost | Survival::Ended), "{guard:?}");
     }
+    let is_lost = lets_rival_in || survival == Survival::Ended;
     for guard in contested {
-        assert_eq!(renew(&guard).is_err(), lets_rival_in, "{guard:?}");
-        assert_eq!(matches!(guard.release(), Err(ReleaseError::NotHeld { .. })), lets_rival_in);
+        assert_eq!(renew(&guard).is_err(), is_lost, "{guard:?}");
+        assert_eq!(matches!(guard.release(), Err(ReleaseError::NotHeld { .. })), is_lost);
     }
     uncontested.into_iter().for_each(LockGuard::finish);
 }

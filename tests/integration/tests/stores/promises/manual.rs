@@ -43,6 +43,7 @@ fn survival_text(survival: Option<Survival>) -> &'static str {
     match survival {
         Some(Survival::Kept) => "no: the lock is kept",
         Some(Survival::Guarded) => "no: quarantine",
+        Some(Survival::Ended) => "no: quarantine, and renewal fails",
         Some(Survival::Restored) => "**yes**, until renewal, which can succeed",
         Some(Survival::Lost) => "**yes**, until renewal, which fails",
         None => NOT_APPLICABLE,

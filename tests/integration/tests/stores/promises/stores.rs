@@ -13,7 +13,7 @@ pub(super) struct Store {
     pub(super) features: Features,
     /// All servers restart. `None` if there are none.
     pub(super) restart: Option<Survival>,
-    /// All data is removed. `None` if the store has no command for that.
+    /// All data is removed. An ensemble restarts without it.
     pub(super) flush: Option<Survival>,
     /// The longest time that the store keeps a lock beyond its TTL.
     pub(super) rounding: Duration,
@@ -33,6 +33,8 @@ pub(super) enum Survival {
     Kept,
     /// A quarantine keeps rivals out, and a renewal restores the lock.
     Guarded,
+    /// A quarantine keeps rivals out, and the next renewal fails.
+    Ended,
     /// A rival can get the lock. Otherwise a renewal restores it.
     Restored,
     /// A rival can get the lock, and the next renewal fails in any case.
@@ -123,7 +125,7 @@ pub(super) const ETCD: Store = Store {
     layout: Layout::Etcd,
     features: Features { column: "etcd", ..WITHOUT_QUEUE },
     restart: Some(Survival::Kept),
-    flush: None,
+    flush: Some(Survival::Ended),
     rounding: Duration::from_secs(2),
     revoked_rounding: Duration::from_secs(4),
     ..THREE_REDIS
@@ -134,7 +136,7 @@ pub(super) const ZOOKEEPER: Store = Store {
     layout: Layout::ZooKeeper,
     features: Features { column: "ZooKeeper", holds_at_least: false, revokes: false, ..WITHOUT_QUEUE },
     restart: Some(Survival::Kept),
-    flush: None,
+    flush: Some(Survival::Ended),
     session: Some(Duration::from_secs(54)),
     ..THREE_REDIS
 };

@@ -141,7 +141,7 @@ fn start_does_not_wait_for_a_silent_minority() {
     network.proxy(0, 0).cut(Direction::Both);
 
     // The request ends long before an attempt at the silent address does.
-    let node = start(config_at(&network.reached_at(0), "silent").connect_timeout(LIMIT));
+    let node = start(config_at(&network.reached_at(0), "redlock").connect_timeout(LIMIT));
     counter(acquire(&node, "a", 1, 1_000));
 
     network.proxy(0, 0).mend();
@@ -172,12 +172,12 @@ fn standalone_stray_is_not_used_during_an_election() {
     eventually("the last member has no leader", || ensemble.member(0).mode().is_none());
 
     let mixed = [stray.member(0), ensemble.member(0), ensemble.member(1)].map(ZooKeeperMember::address);
-    let node = start(config_at(&mixed, "election"));
+    let node = start(config_at(&mixed, "redlock"));
     await_conflict(&node, NodeErrorKind::Unreachable);
 
     ensemble.member(1).restart().unwrap();
     eventually("the node grants", || is_granted(&acquire(&node, "a", 1, 50_000)));
-    assert!(ensemble.data("/election/a/lock").unwrap().is_some());
+    assert!(ensemble.data("/redlock/a/lock").unwrap().is_some());
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn start_does_not_wait_for_a_frozen_member_that_the_ensemble_lists() {
     follower.pause().unwrap();
 
     let addresses = [follower.address(), ensemble.member(leader).address()];
-    let node = start(config_at(&addresses, "frozen").connect_timeout(LIMIT));
+    let node = start(config_at(&addresses, "redlock").connect_timeout(LIMIT));
     counter(acquire(&node, "a", 1, 1_000));
 }
 

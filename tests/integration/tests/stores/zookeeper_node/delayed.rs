@@ -56,7 +56,9 @@ impl Delayed {
         let env = MovedEnv::new();
         let config = config_at(&[address.to_string()], "app").connect_timeout(LIMIT);
         let node = ZooKeeperNode::start(config, env.clone(), Protections::default()).unwrap();
-        eventually("the node is connected", || block_on(Arc::clone(&node).probe()).is_ok());
+        eventually("the node is connected", || {
+            block_on(Arc::clone(&node).probe()).is_ok() && admit(&node).is_ok()
+        });
         Self { node, env, held, _faults: faults }
     }
 

@@ -17,7 +17,7 @@ fn requests_and_writes(server: &ZooKeeperEnsemble) -> (u64, u64) {
 
 fn election(server: &ZooKeeperEnsemble) -> Election {
     // With this TTL, the leader seldom writes.
-    let builder = patient().zookeeper(config(server, "observed")).ttl(SESSION / 2);
+    let builder = patient().zookeeper(config(server, "redlock")).ttl(SESSION / 2);
     block_on(builder.start_without_quorum().build()).unwrap().election("chief").poll_interval(millis(5))
 }
 

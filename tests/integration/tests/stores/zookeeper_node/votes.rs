@@ -25,7 +25,7 @@ fn lock_is_limited_by_its_session_and_can_change_sessions() {
     for odd in ["a/b", ".", "..", "zookeeper", "#redlock:id"] {
         counter(acquire(&one, odd, 9, 1_000));
     }
-    assert_eq!(ensemble.children("/").unwrap(), ["votes", "zookeeper"]);
+    assert_eq!(ensemble.children("/").unwrap(), ["due:lock", "redlock", "votes", "zookeeper"]);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn renewed_lock_outlasts_the_session_timeout() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     // Hold the lock for longer than the session's first heartbeat covers.
     let steady = config(&ensemble, "steady").touch_delay(millis(500)).session_timeout(millis(3_600));
-    let (steady, began) = (start(steady), Instant::now());
+    let (steady, began) = (connected(steady), Instant::now());
     counter(acquire(&steady, "s", 1, 2_000));
     while Instant::now().saturating_since(began) < millis(6_000) {
         assert!(is_granted(&extend(&steady, "s", 1, 2_000)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{ExaminedNode, Finding, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::id::Incarnation;
-use crate::node::{Code, Detail, Effect, NodeError, NodeErrorKind};
+use crate::node::{Code, Detail, Effect, IdStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
@@ -41,10 +41,13 @@ impl Report {
         let mut obstacles = Vec::new();
         let mut processes = vec![Vec::new(); examined.len()];
         for (index, ExaminedNode { address, reply, .. }) in examined.iter().enumerate() {
-            let Ok((_, examination)) = reply else { continue };
+            let Ok((identity, examination)) = reply else { continue };
 
             processes[index].clone_from(&examination.processes);
-            if let Some(left) = examination.quarantine {
+            if identity.id_status == Some(IdStatus::Missing) {
+                let kind = ObstacleKind::Unmarked { forgot: false };
+                obstacles.push(Obstacle { node: Arc::clone(address), kind });
+            } else if let Some(left) = examination.quarantine {
                 let kind = ObstacleKind::Quarantined { left, alone: Some(left) };
                 obstacles.push(Obstacle { node: Arc::clone(address), kind });
             }

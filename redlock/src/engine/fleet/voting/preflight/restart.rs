@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{Criteria, ExaminedNode};
 use crate::id::{MemoryStatus, Readable};
-use crate::node::{AofSetup, Code, Detail, Durability, Examination, SettingsAccess};
+use crate::node::{AofSetup, Code, Detail, Durability, Examination, IdStatus, SettingsAccess};
 
 /// The cost of a node's restart for clients with these settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,7 +92,7 @@ fn predict(
     criteria: Criteria,
 ) -> Prediction {
     if durability == Durability::Durable {
-        return Prediction::new(RestartEffect::Nothing, "its store keeps locks across restarts");
+        return with_durable_store(node);
     }
 
     let Ok((_, examination)) = &node.reply else {
@@ -107,6 +107,22 @@ fn predict(
         return without_guard(examination, criteria);
     }
     with_guard(examination, criteria)
+}
+
+fn with_durable_store(node: &ExaminedNode) -> Prediction {
+    let id_status = node.reply.as_ref().ok().and_then(|(identity, _)| identity.id_status);
+    match id_status {
+        None => Prediction::new(RestartEffect::Nothing, "its store keeps locks across restarts"),
+        Some(IdStatus::Ignored) => {
+            let reason = "it keeps its locks, but without its data it can grant a held lock again";
+            Prediction::new(RestartEffect::Nothing, reason)
+                .with_advice("set `restartGuard = true` in every client")
+        }
+        Some(_) => Prediction::new(
+            RestartEffect::Nothing,
+            "it keeps its locks; without its data it gets a quarantine",
+        ),
+    }
 }
 
 /// Predicts the restart of a node that the restart guard does not cover. It grants again at once,

@@ -45,6 +45,8 @@ impl RestartGuardState {
         before: MemoryStatus,
         sent: Instant,
     ) -> bool {
+        self.usage.observe_id(identity);
+
         let after = node.memory_status();
         let roster = RosterCopy::of(identity.roster.as_deref());
         let time = node.clock().map(|clock| clock.at(sent));

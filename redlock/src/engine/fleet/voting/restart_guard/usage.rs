@@ -17,7 +17,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::readiness::Usage;
 use crate::env::Env;
 use crate::id::{Incarnation, Marker, MemoryStatus};
-use crate::node::{NamePage, Node, NodeFuture, PeriodScope};
+use crate::node::{IdStatus, Identity, NamePage, Node, NodeFuture, PeriodScope};
 
 /// The timeout for listing the contents of nodes that look new.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -92,6 +92,18 @@ impl UsageRecord {
             nodes.iter().filter_map(|node| node.memory_status().marker()).any(is_founding);
         if has_founding_marker || (is_unmarked && !is_quarantined) {
             self.was_empty.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records what the probe of an etcd or ZooKeeper shows.
+    pub(super) fn observe_id(&self, identity: &Identity) {
+        let has_counters = identity.ceiling.is_some_and(|bound| bound > 0);
+        match identity.id_status {
+            Some(IdStatus::Missing | IdStatus::Young(_)) if !has_counters => {
+                self.was_empty.store(true, Ordering::Relaxed);
+            }
+            Some(status) if status.is_quarantined() => self.note_use(),
+            _ => {}
         }
     }
 
