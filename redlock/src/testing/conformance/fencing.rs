@@ -1,5 +1,6 @@
 //! Fencing counters.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::check::{TestResult, checks, ensure};
@@ -7,6 +8,9 @@ use super::client::{Claim, Client, fence, to};
 use super::fixture::Fixture;
 use crate::id::FencingToken;
 use crate::node::{Fence, RefusalReason, Reply};
+
+const SECOND: u64 = 1_000_000;
+const HOUR: u64 = 3_600 * SECOND;
 
 checks! {
     a_grant_says_where_the_counter_stands [Fencing]:
@@ -115,32 +119,39 @@ async fn asking_again_does_not_count(fixture: Fixture) -> TestResult {
 }
 
 async fn a_wild_hint_moves_a_counter_by_a_second(fixture: Fixture) -> TestResult {
-    const SECOND: u64 = 1_000_000;
-    const HOUR: u64 = 3_600 * SECOND;
+    let (now, _) = fixture.one().node_micros();
+    for hint in [0, now + HOUR, u64::MAX, 1 << 53, FencingToken::MAX] {
+        // A new counter may start above those of other names, which other checks raise by hours. So
+        // only its lower limit is exact.
+        let (counter, allowed) = count_with_hint(&fixture, &fixture.claim()?, hint).await?;
+        ensure!((*allowed.start()..FencingToken::MAX / 10 * 9).contains(&counter),
+            "a new counter that follows the node's time"; "{counter} with the hint {hint}, at {now}");
 
-    for hint in [0, u64::MAX, 1 << 53, FencingToken::MAX] {
         let claim = fixture.claim()?;
-        let (least, uncertainty) = fixture.one().node_micros();
-        let counter = acquired(&fixture, fixture.one(), &claim, fence(hint, 1)).await?;
-        let (most, more_uncertainty) = fixture.one().node_micros();
-
-        // On some stores the client applies the limit, by any of its readings during the request.
-        let error = 2 * (uncertainty + more_uncertainty) + most.abs_diff(least);
-        let allowed = least.saturating_sub(SECOND + error)..=most + SECOND + error;
-        ensure!(allowed.contains(&counter), "a counter within a second of the node's time";
-            "{counter} with the hint {hint}, at {least}");
-        fixture.one().release(&claim).await?;
-
-        // A hint that is only an hour ahead does not advance the counter either.
-        let (before, earlier_uncertainty) = fixture.other().node_micros();
-        let next =
-            acquired(&fixture, fixture.other(), &fixture.rival(&claim)?, fence(least + HOUR, 1)).await?;
-        let (most, uncertainty) = fixture.other().node_micros();
-        let error = error + 2 * (earlier_uncertainty + uncertainty) + most.abs_diff(before.max(least));
-        ensure!(next <= most + SECOND + error + 2, "a counter within a second of the node's time";
-            "{next} with a hint an hour ahead, at {most}");
+        let (earlier, _) = count_with_hint(&fixture, &claim, now).await?;
+        let (next, allowed) = count_with_hint(&fixture, &fixture.rival(&claim)?, hint).await?;
+        ensure!(next <= *allowed.end().max(&earlier) + 2, "a counter within a second of the node's time";
+            "{next} after {earlier} with the hint {hint}, at {now}");
     }
     Ok(())
+}
+
+/// Acquires and releases a name. Returns its counter, and the values within a second of the node's
+/// time.
+async fn count_with_hint(
+    fixture: &Fixture,
+    claim: &Claim,
+    hint: u64,
+) -> TestResult<(u64, RangeInclusive<u64>)> {
+    let client = fixture.one();
+    let (least, uncertainty) = client.node_micros();
+    let counter = acquired(fixture, client, claim, fence(hint, 1)).await?;
+    let (most, more_uncertainty) = client.node_micros();
+    client.release(claim).await?;
+
+    // On some stores the client applies the limit, by any of its readings during the request.
+    let error = 2 * (uncertainty + more_uncertainty) + most.abs_diff(least);
+    Ok((counter, least.saturating_sub(SECOND + error)..=most + SECOND + error))
 }
 
 async fn a_raise_goes_up_only(fixture: Fixture) -> TestResult {

@@ -234,6 +234,40 @@ fn an_etcd() {
     );
 }
 
+/// A user's etcd, on which no client has stored an id.
+#[cfg(feature = "etcd")]
+fn new_etcd() -> (redlock_testkit::servers::Servers, Subject) {
+    use redlock_testkit::servers::{Layout, Options};
+
+    let servers = Options { ensemble_size: 1, ..Options::default() }.start(Layout::Etcd).unwrap();
+    servers.flush().unwrap();
+
+    let config = EtcdConfig::new(servers.addresses()).unwrap().connect_timeout(LIMIT);
+    let env = redlock::testing::real_env().unwrap();
+    let subject = Subject::new(Arc::clone(&env), move |namespace| {
+        EtcdNode::start(config.clone().prefix(namespace), Arc::clone(&env), Protections::default()).unwrap()
+    });
+    (servers, subject)
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn raised_counter_of_one_check_fails_no_other_on_a_new_etcd() {
+    let (_servers, subject) = new_etcd();
+    for name in ["no_counter_is_above_the_ceiling", "a_wild_hint_moves_a_counter_by_a_second"] {
+        let check = conformance::suite().into_iter().find(|check| check.name() == name).unwrap();
+        assert_eq!(check.run(&subject), Outcome::Ok, "{name}");
+    }
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+#[ignore = "second tier: needs much CPU time"]
+fn new_etcd_passes_all_checks_side_by_side() {
+    let (_servers, subject) = new_etcd();
+    conformance::run(&subject).assert_ok();
+}
+
 #[test]
 fn a_zookeeper() {
     let ensemble = Arc::new(ZooKeeperEnsemble::start(1).unwrap());
