@@ -203,7 +203,7 @@ fn check_guarded(nodes: &[State]) -> Result<(), CliError> {
     let why = if nodes.iter().all(|node| node.address.starts_with("file://")) {
         "a directory needs no init"
     } else {
-        "these nodes have no restart guard (restartGuard = false, a Redis Cluster, or a sharded memcached)"
+        "these nodes have no restart guard (restartGuard = false)"
     };
     Err(CliError::Misconfigured(format!(
         "nothing to initialise: {why}; there is no wait before the first lock"

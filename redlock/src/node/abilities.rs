@@ -77,6 +77,8 @@ pub struct Abilities {
     pub(crate) watch_joins_queue: bool,
     /// Why a client with the restart guard must refuse this node, if it must.
     pub(crate) guard_gap: Option<GuardGap>,
+    /// The length of the quarantine that the node enforces by itself, if it allows longer TTLs.
+    pub(crate) own_quarantine: Option<Duration>,
 }
 
 /// Why the restart guard cannot protect a built-in node.
@@ -93,6 +95,8 @@ pub(crate) enum GuardGap {
     PrivateTmp,
     /// The node was started without its part of the guard.
     StartedWithout,
+    /// The node was started with a quarantine that is shorter than the client's longest TTL.
+    ShortQuarantine,
 }
 
 /// The effect of a restart of the store on its locks.
@@ -143,6 +147,7 @@ impl Default for Abilities {
             counts_from_coarse_clock: false,
             watch_joins_queue: false,
             guard_gap: None,
+            own_quarantine: None,
         }
     }
 }

@@ -35,7 +35,7 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("cluster/power-loss", LOST_IN_FAILOVER),
     ("cluster/partition", "A partitioned former master keeps granting"),
 ];
-const LOST_IN_FAILOVER: &str = "a failover can lose a lock that was just granted";
+const LOST_IN_FAILOVER: &str = "[a failover](sentinel.md) can lose a lock that was just granted";
 
 pub(crate) fn is_exempt(cell: Cell, figure: Figure) -> bool {
     EXEMPTIONS.iter().any(|&(name, exempt, _)| exempt == figure && cell.matches(name))

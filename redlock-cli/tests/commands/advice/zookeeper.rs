@@ -34,13 +34,13 @@ fn short_sessions_need_a_lower_touch_delay() {
     let options = ZooKeeperEnsemble::options().tick(Duration::from_millis(500));
     let ensemble = options.longest_session(Duration::from_secs(10)).start(1).unwrap();
 
-    let ran = with_own_table(&ensemble, "prefix = 'a'", JOB)
+    let ran = with_own_table(&ensemble, "prefix = 'redlock'", JOB)
         .exits(78)
         .reports("too short for any lock")
         .reports("lower touchDelay");
     assert!(!ran.stderr.contains("maxExpiration"), "{ran}");
 
-    with_own_table(&ensemble, "prefix = 'a'\ntouchDelay = '3s'", JOB).exits(0);
+    with_own_table(&ensemble, "prefix = 'redlock'\ntouchDelay = '3s'", JOB).exits(0);
 }
 
 #[test]

@@ -243,7 +243,7 @@ fn candidate_fails_when_node_settings_change() {
     let fleet = fleet(3);
     let mut leader = Process::start(on(&fleet, &[&["elect", "--log", "text"], LEAD].concat()));
     leader.line();
-    finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
+    finish(on(&fleet, &["init", "--yes", "--force", "--max-ttl", "60"])).exits(0);
     eventually("it has ended", || !is_alive(leader.pid()));
     let ended = leader.finish().exits(78).reports("WARN redlock::command: the lock ");
     ended.reports("ERROR redlock::command: this candidate cannot win: ").reports("maxExpiration");

@@ -11,7 +11,11 @@ pub(super) fn refuse(node: &dyn Node, settings: &Settings) -> Result<(), BuildEr
     if !settings.restart_guard {
         return Ok(());
     }
-    let Some(gap) = node.abilities().guard_gap else { return Ok(()) };
+    let abilities = node.abilities();
+    let is_too_short = abilities.own_quarantine.is_some_and(|length| length < settings.max_ttl.get());
+    let Some(gap) = abilities.guard_gap.or(is_too_short.then_some(GuardGap::ShortQuarantine)) else {
+        return Ok(());
+    };
 
     let node = node.address().to_owned();
     Err(BuildError::Unguardable { node, problem: problem(gap).to_owned(), remedy: remedy(gap) })
@@ -35,6 +39,9 @@ fn problem(gap: GuardGap) -> &'static str {
         GuardGap::StartedWithout => {
             "it was started without the guard and passed to LocksBuilder::node, so it can grant a held lock \
              again after it has lost its data"
+        }
+        GuardGap::ShortQuarantine => {
+            "it was passed to LocksBuilder::node, so its quarantine lasts only 30 s, which is less than max_ttl"
         }
     }
 }
@@ -63,6 +70,9 @@ fn remedy(gap: GuardGap) -> String {
                 .to_owned(),
             "a second holder is harmless",
         ),
+        GuardGap::ShortQuarantine => {
+            ("Pass its EtcdConfig to LocksBuilder::etcd".to_owned(), "a second holder is harmless")
+        }
     };
 
     format!("{safe_way}. Or, if {exception}, set restartGuard = false (in Rust: restart_guard(false))")

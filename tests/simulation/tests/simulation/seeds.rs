@@ -53,6 +53,14 @@ fn waiters_after_faults_keep_all_invariants() {
 }
 
 #[test]
+fn periodic_jobs_keep_all_invariants() {
+    let seeds = simulation::seeds_with("jobs", &[]).take(number("REDLOCK_SEEDS").unwrap_or(2) as usize);
+    let bad: Vec<_> =
+        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
+    assert!(bad.is_empty(), "{bad:#?}");
+}
+
+#[test]
 fn reconnects_keep_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["Reconnects"]);
     let mut seen = BTreeSet::new();

@@ -34,6 +34,7 @@ fn every_key_of_a_lock_is_found_among_many_others() {
 #[test]
 fn missing_scan_permission_is_reported() {
     let server = RedisServer::start().unwrap();
+    server.command(&["ACL", "SETUSER", "locker", "-scan"]).unwrap();
     let fleet = UrlFleet::new(vec![server.url()]).unwrap();
     let text = fleet.lock_keys(0, "redlock").unwrap_err().to_string();
     assert!(text.contains("SCAN") && text.contains(&server.address()), "{text}");

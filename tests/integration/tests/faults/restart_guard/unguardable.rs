@@ -1,15 +1,17 @@
 //! A node that the restart guard cannot protect is refused until the guard is off.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::executor::block_on;
+use redlock::backend::etcd::{EtcdConfig, EtcdNode};
 use redlock::backend::file::{FileConfig, FileNode};
 use redlock::backend::memcached::{MemcachedConfig, MemcachedNode};
 use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::node::Node;
 use redlock::testing::faulty::FaultyNode;
 use redlock::testing::real_env;
-use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisServer};
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisCluster, RedisServer};
 use redlock::{BuildError, LocksBuilder, Protections};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, patient, redis_config, steady_cluster};
 
@@ -73,6 +75,19 @@ fn started_memcached_needs_the_guard_in_its_configuration() {
     let unguarded = start_memcached(config.clone().restart_guard(false));
     assert_needs_the_guard_off(patient().node(unguarded), "restart_guard(true)");
     assert_is_quarantined(start_memcached(config.restart_guard(true)));
+}
+
+#[test]
+fn started_etcd_is_refused_if_locks_outlast_its_quarantine() {
+    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let config = EtcdConfig::from_url(&ensemble.url()).unwrap().connect_timeout(CONNECT_TIMEOUT);
+    let started = EtcdNode::start(config.clone(), real_env().unwrap(), Protections::default()).unwrap();
+    let longer = || patient().max_ttl(Duration::from_secs(60));
+
+    assert_needs_the_guard_off(longer().node(started.clone()), "LocksBuilder::etcd");
+    for builder in [longer().etcd(config), patient().node(started)] {
+        builder.build_blocking().unwrap().lock("b").acquire().unwrap().finish();
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Clients start one job in turn. Starts are cancelled, writes of the period record are lost or
-//! arrive again, and later only one node remembers it. At the end, a holder gives its period back
-//! after the next one has started.
+//! arrive again, and later only one node remembers it. Then all nodes restart in turn. At the end, a
+//! holder gives its period back after the next one has started.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,11 +65,7 @@ async fn start(world: &Arc<World>, client: usize, name: usize, period: Duration,
 
 /// Gives the next start of a client one fault, or none.
 fn disturb(world: &World, client: usize, node: usize) {
-    let on_writes = |to: usize, fault: Fault| {
-        world.ledger.tell(&Event::Fault(format_args!("writes of client {client} to node {to}: {fault:?}")));
-        world.ledger.now().scene.health.set_link(client, to, Link::Lossy, world.sim.now());
-        world.clients[client].ways[to].set_for(WRITE, fault);
-    };
+    let on_writes = |to, fault| disturb_writes(world, client, to, fault);
     let nodes = 0..world.nodes.len();
     match world.below(5) {
         0 => nodes.filter(|&other| other != node).for_each(|other| on_writes(other, Fault::refuse())),
@@ -79,18 +75,41 @@ fn disturb(world: &World, client: usize, node: usize) {
     }
 }
 
-/// Requires that a period lasts while one node that replies has its record.
+fn disturb_writes(world: &World, client: usize, to: usize, fault: Fault) {
+    world.ledger.tell(&Event::Fault(format_args!("writes of client {client} to node {to}: {fault:?}")));
+    world.ledger.now().scene.health.set_link(client, to, Link::Lossy, world.sim.now());
+    world.clients[client].ways[to].set_for(WRITE, fault);
+}
+
+/// Requires that a period lasts while one node that replies has its record, and through a rolling
+/// restart without any attempt in between.
 async fn outlive_memories(world: &Arc<World>, keeper: usize) {
     let has_started = start(world, 0, 1, DAY, 2 * WAIT).await;
+
+    // Refuse the copies that follow an admission.
     for node in (0..world.nodes.len()).filter(|&node| node != keeper) {
-        world.forget(node);
-        world.all_admitted().await;
+        (0..world.clients.len()).for_each(|client| disturb_writes(world, client, node, Fault::refuse()));
+        restart(world, node).await;
+    }
+    world.mend();
+    if has_started && start(world, 1, 1, DAY, 2 * WAIT).await {
+        let what = format!("a job starts again, and node {keeper} has its record");
+        return world.ledger.violate("once per period", what);
+    }
+
+    for node in 0..world.nodes.len() {
+        restart(world, node).await;
     }
     if has_started && start(world, 1, 1, DAY, 2 * WAIT).await {
-        world
-            .ledger
-            .violate("once per period", format!("a job starts again, and node {keeper} has its record"));
+        world.ledger.violate("once per period", "a job starts again after a rolling restart".to_owned());
     }
+}
+
+/// Empties a node, and waits for its admission and the copy that follows.
+async fn restart(world: &World, node: usize) {
+    world.forget(node);
+    world.all_admitted().await;
+    world.sim.sleep(WAIT).await;
 }
 
 /// Lets a holder lose its lock, and give its period back within that of the next holder.
