@@ -56,11 +56,6 @@ fn lock_of_the_example_survives_a_failover() {
     fs::write(folder.path().join("lock.toml"), ports.insert(&patient_config())).unwrap();
     run(&block("unset REDLOCK_NODES")).exits(0).prints("all commands allowed").prints("\none at a time\n");
 
-    // The lock's user may not read the lag, so `doctor` states its limit. The example has 10.
-    eventually("the example's lag fits", || {
-        run("redlock doctor --config lock.toml --json").stdout.contains("must not exceed 27")
-    });
-
     let guard = block_on(acquire(folder.path())).unwrap();
     run("redlock run --config lock.toml -n report -- true").exits(1);
 

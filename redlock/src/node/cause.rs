@@ -47,6 +47,8 @@ pub(crate) enum Cause {
 
     /// The server runs, but cannot serve now.
     CannotServe,
+    /// Too few sentinels have confirmed the master.
+    TooFewSentinels,
     /// The server accepts no further client.
     ConnectionLimit,
     /// The server accepts only local clients.

@@ -8,8 +8,8 @@
 //! scenarios in the same table row fail on real servers. `cargo chaos mutants` shows which one. The
 //! simulation fails too, except for these switches, whose faults it cannot cause:
 //! `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`,
-//! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and
-//! `one_store`.
+//! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover`,
+//! `no_successor` and `one_store`.
 //!
 //! `./run-tests --all TEST` runs a test. Debug builds also assert the invariants of leases, rounds
 //! and verdicts at each transition, so every simulated run checks them.
@@ -78,6 +78,7 @@
 //! | Behind Sentinel, a grant counts only if no replica that has left was promoted | `ReplicaSet::decide`, `Suspect::decide`, `SentinelEvidence::of` | `planned_failover` | `scenarios::promoted_replica` |
 //! | A refused connection or a restart never overrides a sentinel's report | `Suspect::is_cleared`, `SentinelReport::replaces` | `planned_failover` | `every_order_is_safe_or_refused_or_a_stated_limit` |
 //! | A renewal waits until each replica has acknowledged it | `Follower::decide` | `planned_failover` | `only_a_renewal_waits_for_every_replica` |
+//! | A lock ends within `max_ttl` of a proof that its master had no successor. A successor's quarantine begins only once most sentinels name it | `Succession::proves`, `Succession::may_get_marker` | `no_successor` | `scenarios::isolated_master`, `no_proof_is_later_than_the_successors_marker` |
 //! | Without a majority of sentinels, a master counts only if each other named one is the same server, replaced or gone | `Choice::of`, `Claim::replaces`, `Claim::is_gone` | `one_store` | `independent_masters_need_a_majority` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |

@@ -33,7 +33,7 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("cluster/killed", LOST_IN_FAILOVER),
     ("cluster/frozen", LOST_IN_FAILOVER),
     ("cluster/power-loss", LOST_IN_FAILOVER),
-    ("cluster/partition", "A partitioned former master keeps granting"),
+    ("cluster/partition", "former master is cut off, and keeps granting"),
 ];
 const LOST_IN_FAILOVER: &str = "[a failover](sentinel.md) can lose a lock that was just granted";
 

@@ -19,5 +19,6 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "prompt_restore",
     "reply_id",
     "planned_failover",
+    "no_successor",
     "one_store",
 ];

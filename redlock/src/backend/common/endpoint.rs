@@ -19,11 +19,16 @@ pub(crate) struct Endpoint {
 pub(crate) enum ListError {
     /// The list is empty.
     Empty,
+    /// The list has more than [`MAX_LISTED`] items.
+    TooLong,
     /// An item is not a valid endpoint.
     Invalid { number: usize, reason: &'static str },
     /// An item repeats an earlier one.
     Duplicate { number: usize, endpoint: Endpoint },
 }
+
+/// The most addresses in the list of one node. A client may contact all of them at once.
+pub(crate) const MAX_LISTED: usize = 1_000;
 
 /// The error message for an address without a host.
 pub(crate) const MISSING_HOST: &str = "the host is missing";
@@ -64,7 +69,7 @@ impl Endpoint {
         Some(Self { host: host.to_ascii_lowercase(), port })
     }
 
-    /// Parses a list of endpoints, which must not be empty or contain duplicates.
+    /// Parses a list of endpoints, which must not be empty, too long, or contain duplicates.
     pub(crate) fn parse_list(
         texts: impl IntoIterator<Item: AsRef<str>>,
         default_port: u16,
@@ -73,6 +78,10 @@ impl Endpoint {
         let mut known = HashSet::new();
 
         for (number, text) in (1..).zip(texts) {
+            if number > MAX_LISTED {
+                return Err(ListError::TooLong);
+            }
+
             let endpoint = Self::parse(text.as_ref(), default_port)
                 .map_err(|reason| ListError::Invalid { number, reason })?;
             if !known.insert(endpoint.clone()) {
@@ -204,6 +213,8 @@ mod tests {
         let list = |texts: &[&str]| Endpoint::parse_list(texts, 7).map(|endpoints| join(&endpoints));
         assert_eq!(list(&["a", "b:8", "[::1]:9"]).as_deref(), Ok("a:7,b:8,[::1]:9"));
         assert_eq!(list(&[]), Err(ListError::Empty));
+        let many = |count| Endpoint::parse_list((0..count).map(|number| format!("h{number}")), 7).err();
+        assert_eq!([MAX_LISTED, MAX_LISTED + 1].map(many), [None, Some(ListError::TooLong)]);
         assert_eq!(list(&["a", ""]), Err(ListError::Invalid { number: 2, reason: MISSING_HOST }));
         let endpoint = Endpoint { host: "a".to_owned(), port: 7 };
         assert_eq!(list(&["a", "A:7"]), Err(ListError::Duplicate { number: 2, endpoint }));

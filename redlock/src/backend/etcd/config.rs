@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::url;
 use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
-use crate::backend::common::endpoint::{self, Endpoint, ListError};
+use crate::backend::common::endpoint::{self, Endpoint, ListError, MAX_LISTED};
 use crate::backend::common::login::Password;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::typos;
@@ -55,6 +55,7 @@ impl EtcdConfig {
         let endpoints = typos::without_last_comma(endpoints);
         let endpoints = Endpoint::parse_list(endpoints, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => EtcdConfigError::NoEndpoints,
+            ListError::TooLong => EtcdConfigError::TooManyEndpoints,
             ListError::Invalid { number, .. } => EtcdConfigError::Endpoint { number },
             ListError::Duplicate { number, .. } => EtcdConfigError::Duplicate { number },
         })?;
@@ -198,6 +199,9 @@ pub enum EtcdConfigError {
         /// The endpoint's position in the list, starting at 1.
         number: usize,
     },
+    /// The list has more than 1,000 endpoints.
+    #[error("there are more than {MAX_LISTED} endpoints; list only the members of one cluster")]
+    TooManyEndpoints,
     /// A user without a password, or the other way round.
     #[error("user and password must be set together; give both or neither")]
     LoginIncomplete,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::url;
 use crate::backend::common::access::Access;
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::{self, Endpoint, ListError};
+use crate::backend::common::endpoint::{self, Endpoint, ListError, MAX_LISTED};
 use crate::backend::common::login::Login;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
@@ -84,6 +84,7 @@ impl MemcachedConfig {
         // move locks to different ones.
         let servers = Endpoint::parse_list(addresses, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => MemcachedConfigError::NoAddresses,
+            ListError::TooLong => MemcachedConfigError::TooManyAddresses,
             ListError::Invalid { number, .. } => MemcachedConfigError::Address { number },
             ListError::Duplicate { endpoint, .. } => {
                 MemcachedConfigError::DuplicateAddress { address: endpoint.to_string() }
@@ -269,6 +270,9 @@ pub enum MemcachedConfigError {
         /// The address.
         address: String,
     },
+    /// The list has more than 1,000 addresses.
+    #[error("there are more than {MAX_LISTED} addresses; keep the locks on fewer servers")]
+    TooManyAddresses,
     /// The prefix is longer than [`MemcachedConfig::MAX_PREFIX`].
     #[error("the prefix has {len} bytes; at most {} are allowed", MemcachedConfig::MAX_PREFIX)]
     PrefixTooLong {

@@ -2,6 +2,7 @@
 //! one fact at a time.
 
 mod failover;
+mod identity;
 mod requests;
 mod restarts;
 pub(super) mod server;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::url;
 use crate::backend::common::access::Access;
-use crate::backend::common::endpoint::{self, Endpoint, ListError};
+use crate::backend::common::endpoint::{self, Endpoint, ListError, MAX_LISTED};
 use crate::backend::common::login::Login;
 use crate::backend::common::tls_files::TlsProblem;
 use crate::backend::common::typos;
@@ -161,6 +161,7 @@ impl ZooKeeperConfig {
         let members = typos::without_last_comma(members);
         let members = Endpoint::parse_list(members, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => ZooKeeperConfigError::MissingHost,
+            ListError::TooLong => wrong(MAX_LISTED + 1, "a list can have at most 1,000 members"),
             ListError::Invalid { number, reason } => wrong(number, reason),
             ListError::Duplicate { number, .. } => wrong(number, "it is named twice"),
         })?;

@@ -10,7 +10,12 @@
 //! address needs the sentinels' confirmation for as long as they keep naming it, and the silence of
 //! a Cluster's seeds no longer excuses other ids.
 
+#[cfg(test)]
+mod recovery;
+
 use std::time::Duration;
+
+use crate::id::Instant;
 
 /// A server reports its uptime as the difference of two whole seconds.
 const UPTIME_ROUNDING: Duration = Duration::from_secs(1);
@@ -23,20 +28,75 @@ const FAILOVER_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Recognition {
     Confirmed,
-    /// An id is missing, or may be out of date.
-    Unknown,
+    /// The server is used, although an id is missing or may be out of date.
+    Unconfirmed,
     /// Some evidence is against the server, so the caller should ask again. If that changes
     /// nothing, the server is used.
-    Disputed,
+    AskAgain,
     /// The server is refused, but that may end without a change of any setting.
-    Doubtful,
+    RefusedForNow,
     /// The server is refused until somebody corrects the announced address.
-    Stranger,
+    RefusedPermanently,
 }
 
 impl Recognition {
     pub(crate) fn is_refused(self) -> bool {
-        matches!(self, Self::Doubtful | Self::Stranger)
+        matches!(self, Self::RefusedForNow | Self::RefusedPermanently)
+    }
+}
+
+/// How long a client listens to all sentinels before it acts on the first majority's replies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hearing {
+    /// The server is used in any case of doubt, so a hung sentinel must not delay each connection.
+    Brief,
+    /// The sentinels that reply first may always be the same, and outvote a slower majority.
+    Complete,
+}
+
+impl Hearing {
+    pub(crate) fn after(recognition: Recognition) -> Option<Self> {
+        match recognition {
+            Recognition::Confirmed | Recognition::Unconfirmed => None,
+            Recognition::AskAgain => Some(Self::Brief),
+            Recognition::RefusedForNow | Recognition::RefusedPermanently => Some(Self::Complete),
+        }
+    }
+}
+
+/// The servers that one client has found at an announced address, and its verdicts on them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AddressHistory {
+    /// The run id that the client has last found there, and when it first did.
+    reached: Option<(String, Instant)>,
+    /// The run id that was last confirmed.
+    confirmed: Option<String>,
+    /// Since when every server there has been refused.
+    refused_since: Option<Instant>,
+}
+
+impl AddressHistory {
+    /// Records that the address leads to this process, and returns for how long it has done so.
+    pub(crate) fn reach(&mut self, run_id: &str, now: Instant) -> Duration {
+        self.reached.take_if(|(known, _)| known != run_id);
+        let (_, first_reached) = self.reached.get_or_insert_with(|| (run_id.to_owned(), now));
+        now.saturating_since(*first_reached)
+    }
+
+    /// Records a final verdict.
+    pub(crate) fn record(&mut self, run_id: &str, recognition: Recognition, now: Instant) {
+        self.refused_since = recognition.is_refused().then(|| self.refused_since.unwrap_or(now));
+        if recognition == Recognition::Confirmed {
+            self.confirmed = Some(run_id.to_owned());
+        }
+    }
+
+    pub(crate) fn confirmed(&self) -> Option<&str> {
+        self.confirmed.as_deref()
+    }
+
+    pub(crate) fn refused_for(&self, now: Instant) -> Option<Duration> {
+        self.refused_since.map(|since| now.saturating_since(since))
     }
 }
 
@@ -49,8 +109,8 @@ pub(crate) struct ReachedMaster<'a> {
     pub(crate) was_promoted: bool,
     /// The time since this client first reached this process at this address.
     pub(crate) known_for: Duration,
-    /// Whether this address has led this client to the announced server before.
-    pub(crate) was_confirmed: bool,
+    /// The run id that the sentinels have last confirmed at this address.
+    pub(crate) confirmed: Option<&'a str>,
     /// Whether this client has refused a server at this address, and confirmed none since.
     pub(crate) was_refused: bool,
 }
@@ -67,17 +127,22 @@ pub(crate) struct Sighting<'a> {
 
 impl ReachedMaster<'_> {
     /// Judges the server by the sightings of all sentinels that have named its address. More than
-    /// half of them must object, because one sentinel may be the one that is misled.
-    pub(crate) fn recognize(&self, sightings: &[Sighting<'_>]) -> Recognition {
+    /// half of them must object, because one sentinel may be the one that is misled. To refute
+    /// a confirmed process, that must be more than half of all `listed` sentinels.
+    pub(crate) fn recognize(&self, sightings: &[Sighting<'_>], listed: usize) -> Recognition {
         let count = |wanted| sightings.iter().filter(|sighting| self.compare(sighting) == wanted).count();
-        let proofs = count(Recognition::Stranger);
-        let objections = proofs + count(Recognition::Doubtful);
+        let proofs = count(Recognition::RefusedPermanently);
+        let objections = proofs + count(Recognition::RefusedForNow);
 
+        let is_confirmed = self.run_id.is_some() && self.run_id == self.confirmed;
+        if is_confirmed && !self.was_refused && objections * 2 <= listed {
+            return Recognition::Confirmed;
+        }
         if proofs * 2 > sightings.len() {
-            return Recognition::Stranger;
+            return Recognition::RefusedPermanently;
         }
         if objections * 2 > sightings.len() {
-            return Recognition::Doubtful;
+            return Recognition::RefusedForNow;
         }
         if count(Recognition::Confirmed) > objections {
             return Recognition::Confirmed;
@@ -85,14 +150,14 @@ impl ReachedMaster<'_> {
 
         // A stranger must not be admitted just because it has restarted.
         if self.was_refused {
-            return Recognition::Doubtful;
+            return Recognition::RefusedForNow;
         }
-        if objections > 0 { Recognition::Disputed } else { Recognition::Unknown }
+        if objections > 0 { Recognition::AskAgain } else { Recognition::Unconfirmed }
     }
 
     fn compare(&self, sighting: &Sighting<'_>) -> Recognition {
-        let Some(ours) = self.run_id else { return Recognition::Unknown };
-        let Some(theirs) = sighting.run_id else { return Recognition::Unknown };
+        let Some(ours) = self.run_id else { return Recognition::Unconfirmed };
+        let Some(theirs) = sighting.run_id else { return Recognition::Unconfirmed };
         if ours == theirs {
             return Recognition::Confirmed;
         }
@@ -100,19 +165,19 @@ impl ReachedMaster<'_> {
         // The sentinel has seen another process at the address while this one was serving us there.
         let age = sighting.age.saturating_add(REPLY_DELAY);
         if age <= self.known_for {
-            return Recognition::Stranger;
+            return Recognition::RefusedPermanently;
         }
-        if self.was_confirmed {
-            return Recognition::Unknown;
+        if self.confirmed.is_some() {
+            return Recognition::Unconfirmed;
         }
 
         // Each of these has one harmless explanation: a proxy has just switched to a server that
         // was already running, or a tunnel leads to the loopback address of another machine.
         let is_no_restart = !self.was_promoted && age <= self.uptime.saturating_sub(UPTIME_ROUNDING);
         match (is_no_restart, sighting.is_remote_loopback) {
-            (true, true) => Recognition::Stranger,
-            (true, false) | (false, true) => Recognition::Doubtful,
-            (false, false) => Recognition::Unknown,
+            (true, true) => Recognition::RefusedPermanently,
+            (true, false) | (false, true) => Recognition::RefusedForNow,
+            (false, false) => Recognition::Unconfirmed,
         }
     }
 }
@@ -158,27 +223,31 @@ impl ReachedMember<'_> {
             return Recognition::Confirmed;
         }
         if self.mode == ClusterMode::Unclear || self.ids.is_empty() || announced.is_empty() {
-            return Recognition::Unknown;
+            return Recognition::Unconfirmed;
         }
 
         // The whole Cluster may have been recreated since it announced this address.
-        let Some(latest) = latest else { return Recognition::Disputed };
+        let Some(latest) = latest else { return Recognition::AskAgain };
         if have_common_id(self.ids, latest) {
             return Recognition::Confirmed;
         }
-        if have_common_id(announced, latest) { self.refusal() } else { Recognition::Unknown }
+        if have_common_id(announced, latest) { self.refusal() } else { Recognition::Unconfirmed }
     }
 
     /// Judges a disputed server if no seed has replied. That silence must not admit a stranger.
     pub(crate) fn without_seeds(&self) -> Recognition {
-        if self.refused_for.is_some() { Recognition::Doubtful } else { Recognition::Disputed }
+        if self.refused_for.is_some() { Recognition::RefusedForNow } else { Recognition::AskAgain }
     }
 
     fn refusal(&self) -> Recognition {
         // Another server may have got the address of a dead master, which a failover will replace.
         // That happens to the address of a pod, but hardly to a loopback address.
         let is_lasting = self.is_loopback || self.refused_for.is_some_and(|time| time >= FAILOVER_TIME);
-        if is_lasting && !self.was_confirmed { Recognition::Stranger } else { Recognition::Doubtful }
+        if is_lasting && !self.was_confirmed {
+            Recognition::RefusedPermanently
+        } else {
+            Recognition::RefusedForNow
+        }
     }
 }
 
@@ -188,7 +257,7 @@ fn have_common_id(one: &[String], other: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Recognition::{Confirmed, Disputed, Doubtful, Stranger, Unknown};
+    use super::Recognition::{AskAgain, Confirmed, RefusedForNow, RefusedPermanently, Unconfirmed};
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -199,7 +268,7 @@ mod tests {
         uptime: Duration::from_secs(10),
         was_promoted: false,
         known_for: Duration::ZERO,
-        was_confirmed: false,
+        confirmed: None,
         was_refused: false,
     };
 
@@ -223,34 +292,40 @@ mod tests {
 
     #[test]
     fn only_a_sighting_during_its_uptime_casts_doubt_on_a_master() {
-        assert_eq!(MASTER.recognize(&[SAME]), Confirmed);
-        assert_eq!(MASTER.recognize(&[OTHER]), Doubtful);
-        assert_eq!(MASTER.recognize(&[STALE]), Unknown);
+        assert_eq!(MASTER.recognize(&[SAME], 3), Confirmed);
+        assert_eq!(MASTER.recognize(&[OTHER], 3), RefusedForNow);
+        assert_eq!(MASTER.recognize(&[STALE], 3), Unconfirmed);
     }
 
     #[test]
     fn missing_run_id_refutes_nothing() {
-        assert_eq!(MASTER.recognize(&[]), Unknown);
-        assert_eq!(MASTER.recognize(&[Sighting { is_remote_loopback: true, ..UNSEEN }]), Unknown);
-        assert_eq!(ReachedMaster { run_id: None, ..MASTER }.recognize(&[OTHER]), Unknown);
+        assert_eq!(MASTER.recognize(&[], 3), Unconfirmed);
+        assert_eq!(MASTER.recognize(&[Sighting { is_remote_loopback: true, ..UNSEEN }], 3), Unconfirmed);
+        assert_eq!(ReachedMaster { run_id: None, ..MASTER }.recognize(&[OTHER], 3), Unconfirmed);
     }
 
     #[test]
     fn loopback_of_another_machine_needs_the_same_id_once() {
-        assert_eq!(MASTER.recognize(&[REMOTE]), Doubtful);
-        assert_eq!(MASTER.recognize(&[Sighting { is_remote_loopback: true, ..SAME }]), Confirmed);
-        assert_eq!(ReachedMaster { was_confirmed: true, ..MASTER }.recognize(&[REMOTE]), Unknown);
+        assert_eq!(MASTER.recognize(&[REMOTE], 3), RefusedForNow);
+        assert_eq!(MASTER.recognize(&[Sighting { is_remote_loopback: true, ..SAME }], 3), Confirmed);
+        assert_eq!(
+            ReachedMaster { confirmed: Some("earlier"), ..MASTER }.recognize(&[REMOTE], 3),
+            Unconfirmed
+        );
     }
 
     #[test]
     fn server_that_may_have_taken_over_is_refuted_only_by_a_later_sighting() {
         let promoted = ReachedMaster { was_promoted: true, ..MASTER };
-        let at_known_address = ReachedMaster { was_confirmed: true, ..MASTER };
+        let at_known_address = ReachedMaster { confirmed: Some("earlier"), ..MASTER };
         let just_started = ReachedMaster { uptime: Duration::ZERO, ..MASTER };
 
         for master in [promoted, at_known_address, just_started] {
-            assert_eq!(ReachedMaster { known_for: 8 * SECOND, ..master }.recognize(&[OTHER]), Unknown);
-            assert_eq!(ReachedMaster { known_for: 9 * SECOND, ..master }.recognize(&[OTHER]), Stranger);
+            assert_eq!(ReachedMaster { known_for: 8 * SECOND, ..master }.recognize(&[OTHER], 3), Unconfirmed);
+            assert_eq!(
+                ReachedMaster { known_for: 9 * SECOND, ..master }.recognize(&[OTHER], 3),
+                RefusedPermanently
+            );
         }
     }
 
@@ -258,38 +333,45 @@ mod tests {
     fn refused_address_needs_a_confirmation() {
         let master = ReachedMaster { was_refused: true, ..MASTER };
         for sightings in [&[][..], &[STALE], &[OTHER, SAME]] {
-            assert_eq!(master.recognize(sightings), Doubtful, "{sightings:?}");
+            assert_eq!(master.recognize(sightings, 3), RefusedForNow, "{sightings:?}");
         }
-        assert_eq!(master.recognize(&[SAME, STALE]), Confirmed);
+        assert_eq!(master.recognize(&[SAME, STALE], 3), Confirmed);
 
-        assert_eq!(STANDALONE.without_seeds(), Disputed);
+        assert_eq!(STANDALONE.without_seeds(), AskAgain);
         assert_eq!(
             ReachedMember { refused_for: Some(Duration::ZERO), ..STANDALONE }.without_seeds(),
-            Doubtful
+            RefusedForNow
         );
     }
 
     #[test]
     fn mismatch_in_a_cluster_becomes_an_error_after_a_minute() {
         let after = |time| ReachedMember { refused_for: Some(time), ..STANDALONE }.recognize(&[], None);
-        assert_eq!(after(59 * SECOND), Doubtful);
-        assert_eq!(after(60 * SECOND), Stranger);
+        assert_eq!(after(59 * SECOND), RefusedForNow);
+        assert_eq!(after(60 * SECOND), RefusedPermanently);
+    }
+
+    #[test]
+    fn no_minority_refutes_a_confirmed_process() {
+        let master = ReachedMaster { confirmed: MASTER.run_id, known_for: 60 * SECOND, ..MASTER };
+        assert_eq!(master.recognize(&[OTHER], 3), Confirmed);
+        assert_eq!(master.recognize(&[OTHER, OTHER], 3), RefusedPermanently);
     }
 
     #[test]
     fn most_sentinels_must_object() {
         for (sightings, expected) in [
-            (&[PROOF, PROOF, SAME][..], Stranger),
-            (&[PROOF, REMOTE], Doubtful),
-            (&[PROOF, OTHER, SAME], Doubtful),
-            (&[OTHER, SAME], Disputed),
-            (&[REMOTE, UNSEEN], Disputed),
+            (&[PROOF, PROOF, SAME][..], RefusedPermanently),
+            (&[PROOF, REMOTE], RefusedForNow),
+            (&[PROOF, OTHER, SAME], RefusedForNow),
+            (&[OTHER, SAME], AskAgain),
+            (&[REMOTE, UNSEEN], AskAgain),
             (&[OTHER, SAME, SAME], Confirmed),
             (&[STALE, STALE, SAME], Confirmed),
         ] {
-            let recognition = MASTER.recognize(sightings);
+            let recognition = MASTER.recognize(sightings, 3);
             assert_eq!(recognition, expected, "{sightings:?}");
-            assert_eq!(recognition.is_refused(), [Stranger, Doubtful].contains(&expected));
+            assert_eq!(recognition.is_refused(), [RefusedPermanently, RefusedForNow].contains(&expected));
         }
     }
 
@@ -302,14 +384,14 @@ mod tests {
             ("healthy", Enabled, "ab", "ab", None, Confirmed),
             ("replaced member", Enabled, "bc", "ab", None, Confirmed),
             ("proxy", Unclear, "ab", "ab", None, Confirmed),
-            ("other ids of a proxy or a newcomer", Unclear, "x", "ab", Some("ab"), Unknown),
-            ("member without ids", Enabled, "", "ab", Some("ab"), Unknown),
-            ("announced without ids", Enabled, "x", "", None, Unknown),
-            ("no second reply", Enabled, "x", "ab", None, Disputed),
+            ("other ids of a proxy or a newcomer", Unclear, "x", "ab", Some("ab"), Unconfirmed),
+            ("member without ids", Enabled, "", "ab", Some("ab"), Unconfirmed),
+            ("announced without ids", Enabled, "x", "", None, Unconfirmed),
+            ("no second reply", Enabled, "x", "ab", None, AskAgain),
             ("recreated", Enabled, "xy", "ab", Some("xy"), Confirmed),
-            ("new ids in each reply", Enabled, "x", "a", Some("b"), Unknown),
-            ("another Cluster", Enabled, "xy", "ab", Some("bc"), Stranger),
-            ("standalone", Disabled, "", "ab", None, Stranger),
+            ("new ids in each reply", Enabled, "x", "a", Some("b"), Unconfirmed),
+            ("another Cluster", Enabled, "xy", "ab", Some("bc"), RefusedPermanently),
+            ("standalone", Disabled, "", "ab", None, RefusedPermanently),
         ] {
             let member = ReachedMember { mode, ids: &ids(own), is_loopback: true, ..STANDALONE };
             assert_eq!(member.recognize(&ids(announced), latest.map(ids).as_deref()), expected, "{case}");
@@ -320,7 +402,7 @@ mod tests {
     fn stranger_at_an_address_that_may_be_reused_may_pass() {
         for (was_confirmed, is_loopback) in [(true, true), (true, false), (false, false)] {
             let member = ReachedMember { was_confirmed, is_loopback, ..STANDALONE };
-            assert_eq!(member.recognize(&[], None), Doubtful, "{member:?}");
+            assert_eq!(member.recognize(&[], None), RefusedForNow, "{member:?}");
         }
     }
 }

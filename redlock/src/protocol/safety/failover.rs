@@ -33,6 +33,7 @@
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has sentinels"))]
 
 pub(crate) mod claims;
+pub(crate) mod succession;
 pub(crate) mod suspect;
 #[cfg(test)]
 mod tests;

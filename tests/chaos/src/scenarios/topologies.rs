@@ -11,7 +11,7 @@ use redlock::node::{AcquireRequest, ExtendRequest, Node, NodeError, NodeErrorKin
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer, ServerError};
 use redlock::{Instant, LockName, OwnerToken, Protections, Ttl};
-use redlock_testkit::support::{LIMIT, poll, steady_sentinels};
+use redlock_testkit::support::{LIMIT, patient, poll, steady_sentinels};
 
 use super::{Finding, Result, Scenario, bad, bad_if, standalone};
 
@@ -32,6 +32,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("our own tests of SENTINEL FAILOVER")
         .ttl(60_000)
         .kills(&["planned_failover"]),
+    standalone("isolated-master", isolated_master)
+        .about("a holder renews at a master that is cut off, beyond the quarantine of its successor")
+        .source("Redis' documentation of Sentinel: consistency under partitions")
+        .ttl(4_000)
+        .kills(&["no_successor"]),
     standalone("moved-slot", moved_slot)
         .about("a client releases at a Cluster's new master, while the old one may still execute the acquire")
         .source("our own review; clients of Cluster that repeat commands elsewhere")
@@ -115,6 +120,27 @@ fn promoted_replica(protections: Protections) -> Result {
         matches!(renewal, Ok(Reply::Granted(_))),
         "a renewal counts that the promoted replica does not have",
     )
+}
+
+fn isolated_master(protections: Protections) -> Result {
+    const MAX_TTL: Duration = Duration::from_secs(4);
+
+    let group = steady_sentinels(RedisSentinels::start()?);
+    let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, group.sentinel_addresses())?;
+    let builder = patient().redis(config).ttl(MAX_TTL).max_ttl(MAX_TTL).protections(protections);
+    let locks = block_on(builder.init())?;
+    let guard = block_on(locks.lock("job").wait_at_most(LIMIT).acquire())?;
+
+    // To the master and its holder, this looks like a partition. The other side could start a
+    // successor's quarantine at once.
+    for server in group.servers().skip(1).chain((0..3).map(|index| group.sentinel(index))) {
+        server.pause()?;
+    }
+    let successor_grants_at = Instant::now().saturating_add(MAX_TTL);
+
+    let outlasts = || guard.valid_until() > successor_grants_at;
+    poll(LIMIT, || outlasts() || !guard.is_valid(), |&is_decided| is_decided);
+    bad_if(outlasts(), "a lock is still valid when the master's successor may grant it")
 }
 
 /// Waits until a node is connected, and returns the run id of its server.

@@ -135,6 +135,7 @@ scenarios! {
     two_addresses;
     stale_sentinel [sentinel_majority]: native;
     promoted_replica [planned_failover]: native;
+    isolated_master [no_successor]: native;
     two_clusters [one_store]: native;
     job_runs_twice [at_least];
     reader_after_writer [reader_exclusion]: native;

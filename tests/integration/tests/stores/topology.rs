@@ -17,6 +17,7 @@ mod seeds;
 mod sentinel;
 mod sentinels_down;
 mod strangers;
+mod succession;
 mod switchover;
 mod tls;
 

@@ -3,7 +3,6 @@
 //!
 //! The ids come from `CLUSTER SLOTS`. Unlike `CLUSTER MYID`, it needs no further permission.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use fred::interfaces::Resp3Frame;
@@ -18,9 +17,8 @@ use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::session::state::{MemberCheck, Session};
 use crate::env::lock;
-use crate::id::Instant;
 use crate::node::{Cause, Code, Finding, NodeErrorKind, is_this_machine};
-use crate::protocol::safety::announced::{ClusterMode, ReachedMember, Recognition};
+use crate::protocol::safety::announced::{AddressHistory, ClusterMode, ReachedMember, Recognition};
 
 const UNKNOWN_ADVICE: &str = "allow +cluster|slots on every member, or make sure that the announced addresses \
     lead to the members from every client";
@@ -33,18 +31,12 @@ const MAX_RANGES: usize = 256;
 pub(super) struct MemberIdentity {
     /// The Cluster owns its masters, so they must not own it in turn.
     cluster: Weak<ClusterState>,
-    is_confirmed: AtomicBool,
-    /// Since when every server at this address has been refused.
-    refused_since: Mutex<Option<Instant>>,
+    history: Mutex<AddressHistory>,
 }
 
 impl MemberIdentity {
     pub(super) fn new(cluster: &Arc<ClusterState>) -> Self {
-        Self {
-            cluster: Arc::downgrade(cluster),
-            is_confirmed: AtomicBool::new(false),
-            refused_since: Mutex::new(None),
-        }
+        Self { cluster: Arc::downgrade(cluster), history: Mutex::default() }
     }
 }
 
@@ -72,50 +64,58 @@ impl MemberCheck for MemberIdentity {
             let address = session.config.endpoint();
             let announced = cluster.known_members();
 
+            // Redis 6.2 and 7.0 refuse the command while they load their data, which can end before
+            // the rest of the handshake. The next connection gets a reply.
+            if let Some(Err(failure)) = &slots
+                && failure.kind == NodeErrorKind::NotReady
+            {
+                return Err(failure.clone());
+            }
+
+            // A server can refuse the command in many ways, so its `INFO` decides in that case.
             let server = &session.server;
+            let has_slots = matches!(slots, Some(Ok(_)));
             let slots = slots.map(|reply| Slots::read(&reply?, &address));
             let mode = match &slots {
                 Some(Err(failure)) if failure.cause == Cause::NoCluster => ClusterMode::Disabled,
                 Some(Ok(slots)) if server.is_member && slots.is_complete() => ClusterMode::Enabled,
-                None if !server.is_member && server.missing_id().is_none() => ClusterMode::Disabled,
+                _ if !has_slots && !server.is_member && server.missing_id().is_none() => {
+                    ClusterMode::Disabled
+                }
                 _ => ClusterMode::Unclear,
             };
             let own = slots.and_then(Result::ok).map(|slots| slots.members).unwrap_or_default();
 
             let now = cluster.env.now();
-            let refused_since = *lock(&self.refused_since);
+            let refused_for = lock(&self.history).refused_for(now);
             let member = ReachedMember {
                 mode,
                 ids: own.ids(),
                 was_confirmed: self.is_confirmed(),
                 is_loopback: is_this_machine(&address.host),
-                refused_for: refused_since.map(|since| now.saturating_since(since)),
+                refused_for,
             };
 
             let mut recognition = member.recognize(announced.ids(), None);
-            if recognition == Recognition::Disputed {
+            if recognition == Recognition::AskAgain {
                 recognition = match ask_seeds(&cluster, &address).await {
                     Some(latest) => member.recognize(announced.ids(), Some(latest.ids())),
                     None => member.without_seeds(),
                 };
             }
-            *lock(&self.refused_since) = recognition.is_refused().then_some(refused_since.unwrap_or(now));
+            lock(&self.history).record(&server.run_id, recognition, now);
 
             let kind = match recognition {
-                Recognition::Confirmed => {
-                    self.is_confirmed.store(true, Ordering::Relaxed);
-                    return Ok(());
-                }
-                Recognition::Unknown | Recognition::Disputed => return Ok(()),
-                Recognition::Doubtful => NodeErrorKind::NotReady,
-                Recognition::Stranger => NodeErrorKind::Foreign,
+                Recognition::Confirmed | Recognition::Unconfirmed | Recognition::AskAgain => return Ok(()),
+                Recognition::RefusedForNow => NodeErrorKind::NotReady,
+                Recognition::RefusedPermanently => NodeErrorKind::Foreign,
             };
             Err(Failure::new(kind, mismatch(session, &own, &announced)))
         })
     }
 
     fn is_confirmed(&self) -> bool {
-        self.is_confirmed.load(Ordering::Relaxed)
+        lock(&self.history).confirmed().is_some()
     }
 }
 

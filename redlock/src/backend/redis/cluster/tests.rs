@@ -50,6 +50,21 @@ async fn final_verdict(seeds: &mut Seeds<'_>) -> Verdict {
 }
 
 #[tokio::test]
+async fn master_that_is_still_loading_is_checked_on_the_next_connection() {
+    let seed = single().await;
+    let master = FakeRedis::start().await;
+    master.set(&[("redis_mode", "cluster")]);
+    report(&seed, &[&master]);
+    fail(&master);
+
+    let node = start(&[&seed], ManualEnv::new());
+    assert!(in_time(Arc::clone(&node).probe()).await.unwrap_err().detail.contains("LOADING"));
+
+    report(&master, &[&master]);
+    eventually(|| node.state.masters().iter().all(|master| master.session().is_ok())).await;
+}
+
+#[tokio::test]
 async fn slow_seed_of_another_cluster_is_awaited() {
     let fast = single().await;
     let slow = single().await;

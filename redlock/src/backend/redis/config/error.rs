@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::RedisConfig;
+use crate::backend::common::endpoint::MAX_LISTED;
 use crate::id::debug_as_message;
 
 /// Why a [`RedisConfig`] cannot be used.
@@ -74,6 +75,13 @@ pub enum RedisConfigError {
     DuplicateAddress {
         /// The address.
         address: String,
+        /// `sentinels` or `Cluster members`.
+        of: &'static str,
+    },
+    /// The list has more than 1,000 addresses.
+    #[error("more than {MAX_LISTED} {of} are listed; a few are enough")]
+    #[non_exhaustive]
+    TooManyAddresses {
         /// `sentinels` or `Cluster members`.
         of: &'static str,
     },

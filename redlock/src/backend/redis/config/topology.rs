@@ -60,6 +60,7 @@ fn addresses(
 ) -> Result<Vec<Endpoint>, RedisConfigError> {
     Endpoint::parse_list(typos::without_last_comma(texts), port).map_err(|error| match error {
         ListError::Empty => RedisConfigError::NoAddresses { of },
+        ListError::TooLong => RedisConfigError::TooManyAddresses { of },
         ListError::Invalid { number, .. } => RedisConfigError::Address { number, of },
         ListError::Duplicate { endpoint, .. } => {
             RedisConfigError::DuplicateAddress { address: endpoint.to_string(), of }

@@ -12,12 +12,15 @@ use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::scripts::Script;
+use crate::backend::redis::sentinel;
 use crate::backend::redis::session::marker::{Marker, MarkerUpdate, probe_call};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::session::{aof, roster, server_reads};
 use crate::env::lock;
 use crate::id::LockName;
-use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture};
+use crate::node::{
+    Identity, Inspection, Mark, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture,
+};
 
 /// While the marker is unchanged, probes read the server's ids at most this often. Every script
 /// checks the process and the marker anyway.
@@ -112,6 +115,11 @@ impl RedisNode {
             Marker::Unmarked { stored, .. } => (stored, None),
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
+
+        // A new marker starts the quarantine that the locks of a former master rely on.
+        if text.is_none() && matches!(request.mark, Mark::Quarantine { .. }) {
+            sentinel::allow_marker(&self.state).map_err(|failure| failure.to_error(&self.address))?;
+        }
 
         // Do not count the server's uptime towards the quarantine, because a flush loses data
         // without a restart.

@@ -39,7 +39,8 @@ pub(super) async fn choose(
     master_name: &str,
     sentinels: &[Endpoint],
 ) -> Result<Endpoint, Failure> {
-    let mut replies = query_all(state, master_name, sentinels, true, Wait::ForMajority).await;
+    let chosen_at = state.env.now();
+    let mut replies = query_all(state, master_name, sentinels, true, Wait::ForMajority(None)).await;
     leave_out_strays(state, sentinels, &mut replies);
     if replies.namings.is_empty() {
         return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
@@ -64,6 +65,7 @@ pub(super) async fn choose(
     let mut replicas: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
     replicas.retain(|replica| !replaced.contains(&replica.address));
     state.failover.follow(&master, replicas);
+    state.failover.succession().evidence.follow(&master, sentinels.len(), chosen_at);
     state.failover.master().identity.descriptions = descriptions;
     Ok(master)
 }
@@ -89,7 +91,7 @@ pub(super) async fn until_contradicted(
     loop {
         dissent.seen.notified().await;
 
-        let mut replies = query_all(state, master_name, sentinels, true, Wait::ForAll).await;
+        let mut replies = query_all(state, master_name, sentinels, true, Wait::ForAll(None)).await;
         leave_out_strays(state, sentinels, &mut replies);
         if replies.undisputed().is_some() {
             continue;
@@ -233,7 +235,7 @@ mod tests {
         }
 
         async fn compare(&self) {
-            let mut replies = query_all(&self.state, "main", &self.addresses, true, Wait::ForAll).await;
+            let mut replies = query_all(&self.state, "main", &self.addresses, true, Wait::ForAll(None)).await;
             leave_out_strays(&self.state, &self.addresses, &mut replies);
             Comparison::run(&self.state, "main", &self.addresses, &replies).await;
         }

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use super::isolation;
 use super::listing::{MasterInfo, read_info};
 use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
+use super::{isolation, succession};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
@@ -23,6 +23,7 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
 use crate::node::{Cause, Effect, ExtendRequest, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
+use crate::protocol::safety::failover::succession::proof_needed;
 use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
 
 /// The shortest timeout of a check.
@@ -82,7 +83,28 @@ struct HeldGrant {
     write: Write,
     /// The request's timeout. For a repeated renewal, it is longer than the node timeout.
     timeout: Duration,
+    /// `None` if the write needs no proof that the master has no successor.
+    proof: Option<NeededProof>,
     callback: Box<dyn FnOnce(Result<(), Failure>) + Send>,
+}
+
+/// The proof that the master has no successor, as far as one grant needs it.
+#[derive(Clone, Copy)]
+struct NeededProof {
+    as_of: Instant,
+    /// When to stop waiting for it. That is before the caller gives up, so that it learns why.
+    give_up_at: Instant,
+}
+
+impl NeededProof {
+    /// Returns `None` without the restart guard, because a successor then has no quarantine.
+    fn of(state: &NodeState, session: &Session, ttl: Duration, timeout: Duration) -> Option<Self> {
+        let max_ttl = session.marker.marker()?.node_set.max_ttl;
+        let timeout =
+            if timeout.is_zero() { state.config.access.reply_timeout(MIN_TIMEOUT) } else { timeout };
+        let now = state.env.now();
+        Some(Self { as_of: proof_needed(now, ttl, max_ttl), give_up_at: now.saturating_add(timeout / 8 * 7) })
+    }
 }
 
 /// A grant after its first check.
@@ -121,6 +143,7 @@ pub(crate) fn send_confirmed(
     let address = Arc::clone(address);
     let connection = Arc::clone(&session.connection);
     let timeout = give_up_at.unwrap_or_default().saturating_since(state.env.now());
+    let proof = NeededProof::of(state, session, ttl, timeout);
     let pipelined_check = Arc::new(OnceLock::new());
     let known_check = Arc::clone(&pipelined_check);
 
@@ -132,11 +155,15 @@ pub(crate) fn send_confirmed(
             notice.send(None);
         }
 
+        // Request a missing proof now, so that it arrives together with the check.
+        let proof = proof.filter(|_| matches!(reply, Ok(Reply::Granted(_))));
+        let proof = proof.filter(|proof| !succession::prove(&state_for_reply, proof.as_of));
+
         let callback = Box::new(move |result: Result<(), Failure>| match result {
             Ok(()) => callback(reply),
             Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
         });
-        let grant = HeldGrant { connection, ttl, write, timeout, callback };
+        let grant = HeldGrant { connection, ttl, write, timeout, proof, callback };
         state_for_reply.failover.checks.push(grant, known_check.get().copied());
     }));
 
@@ -223,6 +250,7 @@ async fn confirm(state: &NodeState, session: &Session, write: Write, ttl: Durati
         ttl,
         write,
         timeout: Duration::ZERO,
+        proof: None,
         callback: Box::new(|result| drop(sender.send(result))),
     };
 
@@ -313,12 +341,15 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
     let is_listed = |replica: &Endpoint| replicas.iter().any(|listed| listed.address == *replica);
     state.failover.warnings.resolve(|cause| cause.detached_replica().is_some_and(is_listed));
 
+    let listing = Listing { requested_at, replicas };
+    state.failover.succession().evidence.record_listing(&listing, offset);
+
     let now = state.env.now();
     let mut master = state.failover.master();
     master.replication_id = replication_id;
     master.predecessor_id = predecessor_id;
     master.was_isolated = is_isolated;
-    let has_new_suspect = master.replicas.update(Listing { requested_at, replicas }, now);
+    let has_new_suspect = master.replicas.update(listing, now);
     drop(master);
 
     if has_new_suspect {
@@ -354,6 +385,15 @@ fn conclude(
 
     if checked.grant.write == Write::Release && is_stuck_on_silence(state, checked, &decision) {
         return Some(Err(silent_replica()));
+    }
+
+    // An objection or an isolated master explains more than a missing proof does.
+    let may_count = !matches!(decision, Decision::Refuse(_)) && !checked.is_isolated;
+    if may_count
+        && let Some(proof) = checked.grant.proof
+        && !succession::prove(state, proof.as_of)
+    {
+        return (state.env.now() >= proof.give_up_at).then(|| Err(succession::refusal()));
     }
 
     match decision {
@@ -439,7 +479,14 @@ mod tests {
 
     fn held_grant(session: &Session) -> HeldGrant {
         let connection = Arc::clone(&session.connection);
-        HeldGrant { connection, ttl: MAX_TTL, write: Write::Grant, timeout: SECOND, callback: Box::new(drop) }
+        HeldGrant {
+            connection,
+            ttl: MAX_TTL,
+            write: Write::Grant,
+            timeout: SECOND,
+            proof: None,
+            callback: Box::new(drop),
+        }
     }
 
     #[tokio::test]

@@ -33,8 +33,15 @@ const ALLOW_ACCESS: &str = "if it is running, let every client connect and log i
 
 pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<Finding> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
-    let (replies, master) =
-        join(query_all(state, master_name, sentinels, true, Wait::ForAll), read_master(state)).await;
+
+    // With the restart guard, the client stops an isolated master by itself. But a single address may
+    // lead to whichever sentinel is on the same side.
+    let needs_limit = locks.quarantine.is_zero() || sentinels.len() == 1;
+    let (replies, master) = join(
+        query_all(state, master_name, sentinels, true, Wait::ForAll(None)),
+        read_master(state, needs_limit),
+    )
+    .await;
 
     let mut findings = Vec::from_iter(identity::diagnose(state, &replies));
     for (sentinel, failure) in &replies.rest.failed {
@@ -51,7 +58,9 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
     let mut replicas: Vec<_> = monitored.iter().map(|replica| replica.address.clone()).collect();
     if let Some((master, limit)) = master {
         let down_after = monitored.iter().filter_map(|replica| replica.down_after).min();
-        findings.extend(FailoverTiming { master_name, down_after, locks }.check(&limit));
+        if let Some(limit) = limit {
+            findings.extend(FailoverTiming { master_name, down_after, locks }.check(&limit));
+        }
         replicas.extend(master.replicas.into_iter().map(|replica| replica.address));
     }
 
@@ -59,16 +68,19 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
     findings
 }
 
-/// Reads the master's replicas and its write limit. Returns `None` if the master does not reply,
-/// which the diagnosis reports separately.
-async fn read_master(state: &NodeState) -> Option<(MasterInfo, WriteLimit)> {
+/// Reads the master's replicas and its write limit if that is needed. Returns `None` if the master
+/// does not reply, which the diagnosis reports separately.
+async fn read_master(state: &NodeState, needs_limit: bool) -> Option<(MasterInfo, Option<WriteLimit>)> {
     let session = state.connectivity.now().session().cloned()?;
     let info =
         state.dialer.timed("INFO", read_info(&session.connection, vec!["replication".into()])).await.ok()?;
     let master = MasterInfo::parse(&info).ok()?;
+    if !needs_limit {
+        return Some((master, None));
+    }
 
     let limit = WriteLimit::read(state, &session, &info, master.replicas.len()).await;
-    Some((master, limit))
+    Some((master, Some(limit)))
 }
 
 async fn check_replicas(

@@ -7,22 +7,26 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 
-use super::listing::value_of;
+use super::listing::{read_info, value_of};
 use super::{Replies, Wait, endpoint, query_all};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Instant;
 use crate::node::{Code, Finding, NodeErrorKind, is_this_machine};
-use crate::protocol::safety::announced::{ReachedMaster, Recognition, Sighting};
+use crate::protocol::safety::announced::{AddressHistory, Hearing, ReachedMaster, Recognition, Sighting};
 
 /// The bounds of the pause before an unconfirmed server is checked again. Sentinels read their
 /// master's id every 10 s.
 const MIN_PAUSE: Duration = Duration::from_secs(4);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// The shortest time for which a brief hearing waits.
+const MIN_HEARING: Duration = Duration::from_millis(125);
 
 const UNKNOWN_ADVICE: &str = "allow +sentinel|master on the sentinels, and check again in 10 s; or make sure \
     that the address in `sentinel monitor` leads to the master from every client";
@@ -98,40 +102,31 @@ fn is_foreign(ip: IpAddr, bind: impl FnOnce(IpAddr) -> io::Result<()>) -> bool {
 pub(super) struct MasterIdentity {
     /// The latest description from each sentinel that names this address.
     pub(super) descriptions: Vec<Option<Description>>,
-    /// The run id that this client has last found there, and when it first did.
-    reached: Option<(String, Instant)>,
-    /// The run id that the sentinels have last confirmed.
-    confirmed: Option<String>,
-    /// Whether a server has been refused since then.
-    was_refused: bool,
+    history: AddressHistory,
+    /// Whether the server of the latest connection has never received a master's data.
+    was_never_replica: bool,
 }
 
 impl MasterIdentity {
-    fn recognize(&mut self, session: &Session, now: Instant) -> Recognition {
+    /// Judges the server by the latest descriptions, without recording the verdict.
+    fn recognize(&mut self, session: &Session, listed: usize, now: Instant) -> Recognition {
         let server = &session.server;
-        self.reached.take_if(|(run_id, _)| *run_id != server.run_id);
-        let (_, first_reached) = self.reached.get_or_insert_with(|| (server.run_id.clone(), now));
+        let known_for = self.history.reach(&server.run_id, now);
 
         let master = ReachedMaster {
             run_id: server.missing_id().is_none().then_some(&server.run_id),
             uptime: server.uptime,
-            was_promoted: server.was_promoted,
-            known_for: now.saturating_since(*first_reached),
-            was_confirmed: self.confirmed.is_some(),
-            was_refused: self.was_refused,
+            was_promoted: server.was_promoted && !self.was_never_replica,
+            known_for,
+            confirmed: self.history.confirmed(),
+            was_refused: self.history.refused_for(now).is_some(),
         };
         let sightings: Vec<_> = self
             .descriptions
             .iter()
             .map(|described| described.as_ref().map(|described| described.sighting(now)).unwrap_or_default())
             .collect();
-
-        let recognition = master.recognize(&sightings);
-        self.was_refused = recognition.is_refused();
-        if recognition == Recognition::Confirmed {
-            self.confirmed = Some(server.run_id.clone());
-        }
-        recognition
+        master.recognize(&sightings, listed)
     }
 
     /// Whether the sentinels may yet confirm or refute the server of this session.
@@ -142,13 +137,18 @@ impl MasterIdentity {
     }
 
     fn has_confirmed(&self, session: &Session) -> bool {
-        self.confirmed.as_ref() == Some(&session.server.run_id)
+        self.history.confirmed() == Some(&session.server.run_id)
+    }
+
+    /// A run id that a sentinel reports, if it differs from that of this session's server.
+    fn other_id(&self, session: &Session) -> Option<&str> {
+        let mut ids = self.descriptions.iter().flatten().filter_map(|described| described.run_id.as_deref());
+        ids.find(|&id| id != session.server.run_id)
     }
 
     fn mismatch(&self, session: &Session) -> String {
         let ours = &session.server.run_id;
-        let mut ids = self.descriptions.iter().flatten().filter_map(|described| described.run_id.as_deref());
-        let Some(theirs) = ids.find(|id| id != ours) else { return UNCONFIRMED_AFTER_REFUSAL.to_owned() };
+        let Some(theirs) = self.other_id(session) else { return UNCONFIRMED_AFTER_REFUSAL.to_owned() };
 
         format!(
             "this address leads to another server here (run id {ours}) than at the sentinels (run id \
@@ -159,20 +159,31 @@ impl MasterIdentity {
 
 /// Fails if the server of a new session is not the master that the sentinels monitor.
 pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Result<(), Failure> {
-    if !state.config.topology.has_sentinels() {
-        return Ok(());
-    }
+    let Topology::Sentinel { sentinels, .. } = &state.config.topology else { return Ok(()) };
 
-    let mut recognition = state.failover.master().identity.recognize(session, state.env.now());
-    if recognition == Recognition::Disputed {
-        recognition = Box::pin(ask_again(state, session)).await;
-    }
+    let has_other_id = state.failover.master().identity.other_id(session).is_some();
+    let was_never_replica =
+        has_other_id && session.server.was_promoted && Box::pin(has_never_replicated(state, session)).await;
+    state.failover.master().identity.was_never_replica = was_never_replica;
+
+    let now = state.env.now();
+    let first = state.failover.master().identity.recognize(session, sentinels.len(), now);
+    let recognition = match Hearing::after(first) {
+        Some(hearing) => Box::pin(hear_all(state, session, hearing)).await,
+        None => {
+            state.failover.master().identity.history.record(&session.server.run_id, first, now);
+            first
+        }
+    };
     if !recognition.is_refused() {
         return Ok(());
     }
 
-    let kind =
-        if recognition == Recognition::Stranger { NodeErrorKind::Foreign } else { NodeErrorKind::NotReady };
+    let kind = if recognition == Recognition::RefusedPermanently {
+        NodeErrorKind::Foreign
+    } else {
+        NodeErrorKind::NotReady
+    };
     Err(Failure::new(kind, state.failover.master().identity.mismatch(session)))
 }
 
@@ -188,7 +199,7 @@ pub(super) async fn until_refuted(state: &NodeState) -> Failure {
 
         // The error is transient, because our process may have died unnoticed. The next connection
         // shows which one has the address now.
-        if is_open && ask_again(state, &session).await.is_refused() {
+        if is_open && hear_all(state, &session, Hearing::Complete).await.is_refused() {
             return Failure::new(
                 NodeErrorKind::NotReady,
                 state.failover.master().identity.mismatch(&session),
@@ -200,43 +211,64 @@ pub(super) async fn until_refuted(state: &NodeState) -> Failure {
 /// The finding for a server that is in use, although these replies do not confirm it.
 pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<Finding> {
     let session = state.connectivity.now().session().cloned()?;
-    let recognition = recognize_by(state, &session, replies);
+    let recognition = recognize_by(state, &session, replies).unwrap_or(Recognition::Unconfirmed);
 
     let master = session.config.endpoint();
     let identity = &state.failover.master().identity;
     let mismatch = || format!("master {master}: {}", identity.mismatch(&session));
     match recognition {
-        Recognition::Stranger => Some(Code::WrongServer.error(mismatch())),
-        Recognition::Doubtful | Recognition::Disputed => Some(Code::WrongServer.warning(mismatch())),
-        Recognition::Unknown if !identity.has_confirmed(&session) => {
+        Recognition::RefusedPermanently => Some(Code::WrongServer.error(mismatch())),
+        Recognition::RefusedForNow | Recognition::AskAgain => Some(Code::WrongServer.warning(mismatch())),
+        Recognition::Unconfirmed if !identity.has_confirmed(&session) => {
             let what = format!(
                 "it is unknown whether {master} is the server that the sentinels monitor, because their run ids \
                  are missing or may be out of date"
             );
             Some(Code::ServerUnconfirmed.unknown(what).with_advice(UNKNOWN_ADVICE))
         }
-        Recognition::Unknown | Recognition::Confirmed => None,
+        Recognition::Unconfirmed | Recognition::Confirmed => None,
     }
 }
 
-async fn ask_again(state: &NodeState, session: &Session) -> Recognition {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
-        return Recognition::Unknown;
-    };
-    let replies = query_all(state, master_name, sentinels, true, Wait::ForAll).await;
-    recognize_by(state, session, &replies)
+/// Whether the server reports that it has received no replication stream. A former history alone
+/// does not prove a promotion, because a master that had a backup keeps one over a restart.
+async fn has_never_replicated(state: &NodeState, session: &Session) -> bool {
+    let stats = state.dialer.timed("INFO", read_info(&session.connection, vec!["stats".into()])).await;
+    stats.is_ok_and(|stats| field(&stats, "total_net_repl_input_bytes") == Some("0"))
 }
 
-fn recognize_by(state: &NodeState, session: &Session, replies: &Replies) -> Recognition {
+/// Asks every sentinel, and records the verdict. If none names this address now, the earlier
+/// descriptions decide.
+async fn hear_all(state: &NodeState, session: &Session, hearing: Hearing) -> Recognition {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
+        return Recognition::Unconfirmed;
+    };
+    let limit = (hearing == Hearing::Brief).then(|| state.config.access.reply_timeout(MIN_HEARING));
+    let replies = query_all(state, master_name, sentinels, true, Wait::ForAll(limit)).await;
+
+    // A brief hearing can miss slow sentinels that have replied before.
+    let known = state.failover.master().identity.descriptions.len();
+    let is_poorer = hearing == Hearing::Brief && replies.votes(&session.config.endpoint()) < known;
+    let latest = if is_poorer { None } else { recognize_by(state, session, &replies) };
+
+    let now = state.env.now();
+    let identity = &mut state.failover.master().identity;
+    let recognition = latest.unwrap_or_else(|| identity.recognize(session, sentinels.len(), now));
+    identity.history.record(&session.server.run_id, recognition, now);
+    recognition
+}
+
+/// Returns `None` if none of these replies names the session's address.
+fn recognize_by(state: &NodeState, session: &Session, replies: &Replies) -> Option<Recognition> {
     let descriptions = replies.descriptions_of(&session.config.endpoint());
     if descriptions.is_empty() {
-        return Recognition::Unknown;
+        return None;
     }
 
     let now = state.env.now();
     let identity = &mut state.failover.master().identity;
     identity.descriptions = descriptions;
-    identity.recognize(session, now)
+    Some(identity.recognize(session, replies.queried, now))
 }
 
 #[cfg(test)]

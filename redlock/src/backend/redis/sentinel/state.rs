@@ -14,11 +14,14 @@ use super::warnings::Warnings;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::forming::Forming;
 use crate::env::{MutexGuard, lock};
+use crate::id::Instant;
 use crate::protocol::safety::failover::ReplicaSet;
+use crate::protocol::safety::failover::succession::Succession;
 
 #[derive(Default)]
 pub(crate) struct FailoverState {
     master: Mutex<Master>,
+    succession: Mutex<SuccessionState>,
     pub(super) checks: Checks,
     pub(super) releases: NewReleases,
     pub(super) unknown_master: Mutex<UnknownMaster>,
@@ -26,10 +29,19 @@ pub(crate) struct FailoverState {
     pub(super) warnings: Warnings,
     /// Notified when a renewal is waiting for acknowledgements.
     pub(super) acks_due: Notify,
+    /// Notified when a lock or a marker needs newer replies from the sentinels.
+    pub(super) proof_due: Notify,
     /// Notified when there is a new suspect to query.
     pub(super) inquiry_due: Notify,
     /// Notified when a failover is suspected, so the sentinels may soon name another master.
     pub(super) suspected: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct SuccessionState {
+    pub(super) evidence: Succession<Endpoint>,
+    /// The latest instant for which a lock has needed proof.
+    pub(super) needed: Instant,
 }
 
 /// What we have learned since the sentinels last named a master.
@@ -61,6 +73,15 @@ pub(super) struct Master {
 impl FailoverState {
     pub(super) fn master(&self) -> MutexGuard<'_, Master> {
         lock(&self.master)
+    }
+
+    pub(super) fn succession(&self) -> MutexGuard<'_, SuccessionState> {
+        lock(&self.succession)
+    }
+
+    /// Whether the master's latest list lacks a known replica.
+    pub(super) fn misses_replica(&self) -> bool {
+        self.succession().evidence.misses_replica()
     }
 
     /// Whether this server is the master, or one of its replicas.

@@ -29,6 +29,16 @@ fn redlock_run_passes_a_failover() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
+fn redlock_run_passes_partitions_with_default_settings() {
+    built("redlock");
+    let program = [concat!(env!("CARGO_MANIFEST_DIR"), "/examples/client.sh")];
+    let options = format!("{OPTIONS} --faults partition --ttl 3s --max-ttl 30s --until-handovers 5");
+    let result = Run::start(&options, &program, &[]).expect(0, "passed");
+    assert!(result["faults"]["partition"].as_u64() > Some(0), "{result}");
+}
+
+#[test]
 #[ignore = "second tier: needs real time"]
 fn redlock_run_passes_a_switchover_without_the_restart_guard() {
     built("redlock");

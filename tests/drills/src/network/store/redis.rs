@@ -19,9 +19,6 @@ const SLOTS: usize = 16_384;
 /// The time after which a Cluster replaces a silent master, and the timeout of a failover by
 /// sentinels. Cells without a failover keep the defaults.
 const FAILURE_TIMEOUT_MS: u32 = 3_000;
-/// The manual's settings for a fast failover. They are exactly at its limit, because the TTL equals
-/// `maxExpiration`.
-const MAX_LAG: &str = "min-replicas-max-lag 2";
 const DOWN_AFTER: &str = "down-after-milliseconds 5000";
 
 pub(super) struct Masters {
@@ -75,10 +72,8 @@ impl Store for Sentinel {
     }
 
     fn launch(&self, machine: &mut Machine) -> Result<()> {
-        let mut lines = vec!["min-replicas-to-write 1".to_owned()];
-        if self.fails_over {
-            lines.push(MAX_LAG.to_owned());
-        }
+        // Nothing but the client stops a master that is cut off.
+        let mut lines = Vec::new();
         if machine.host != FIRST_MASTER {
             lines.push(format!("replicaof {} {PORT}", FIRST_MASTER.ip()));
         }
@@ -187,15 +182,4 @@ fn ask(machine: &Machine, port: u16, command: &str) -> String {
 fn wait_for_reply(machine: &Machine, port: u16, command: &str, text: &str) -> Result<()> {
     let expectation = format!("{} replied `{text}` to `{command:.40}`", machine.host.name());
     wait_until(&expectation, || ask(machine, port, command).contains(text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn manual_advises_the_settings_of_sentinel() {
-        let page = include_str!("../../../../../docs/sentinel.md");
-        assert!(page.contains(&format!("`{MAX_LAG}` with `{DOWN_AFTER}`")));
-    }
 }

@@ -162,8 +162,13 @@ fn stranger_at_a_members_address_is_refused() {
     let member = cluster.master(0);
     let standalone = RedisServer::start().unwrap();
     let other = RedisCluster::start(1).unwrap();
+    let hardened = RedisServer::options().args(["--rename-command", "CLUSTER", "HIDDEN"]).start().unwrap();
 
-    for (stranger, id) in [(&standalone, run_id(&standalone)), (other.master(0), node_id(other.master(0)))] {
+    for (stranger, id) in [
+        (&standalone, run_id(&standalone)),
+        (&hardened, run_id(&hardened)),
+        (other.master(0), node_id(other.master(0))),
+    ] {
         announce(member, stranger.port());
         let node = start(of_cluster(&cluster));
 

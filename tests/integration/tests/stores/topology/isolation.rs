@@ -85,7 +85,8 @@ fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
     let group = slow_sentinels();
 
     for (has_guard, limit) in [(false, 133_000), (true, 33_000)] {
-        let client = client(by_sentinels(&group)).restart_guard(has_guard);
+        let first = RedisConfig::sentinel("mymaster", &group.sentinel_addresses()[..1]).unwrap();
+        let client = client(first).restart_guard(has_guard);
         configure(&group, 30, limit - 1);
         let remedies = advised_steps(&client);
         assert_eq!(
@@ -105,6 +106,9 @@ fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
     group.sentinel(2).command(&["SENTINEL", "SET", "mymaster", "down-after-milliseconds", "60000"]).unwrap();
     let client = client(by_sentinels(&group));
     assert_eq!(advised_steps(&client), ["SENTINEL SET mymaster down-after-milliseconds 133000"]);
+
+    // With the restart guard and several sentinels, a client does not depend on the lag.
+    assert!(lag_finding(&client.clone().restart_guard(true)).is_none());
 
     // A client's own checks decide whether it starts, and must not include this one.
     let report = block_on(block_on(client.build()).unwrap().preflight()).to_string();

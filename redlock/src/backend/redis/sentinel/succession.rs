@@ -1,0 +1,87 @@
+//! Collects the evidence for [the rule](crate::protocol::safety::failover::succession) that a master
+//! has no successor.
+//!
+//! The regular polls and checks usually keep the proof recent enough. This module asks all
+//! sentinels only for a lock that needs a newer one, or for a master that needs a marker.
+
+use std::time::Duration;
+
+use super::{Wait, query_all, query_timeout};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::sleep;
+use crate::backend::redis::session::state::NodeState;
+use crate::id::Instant;
+use crate::node::{Cause, NodeErrorKind};
+
+/// The pause after a round in which no majority has named the master.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Whether the master had no successor at `needed`. If that is unknown, asks for newer evidence.
+pub(super) fn prove(state: &NodeState, needed: Instant) -> bool {
+    let mut succession = state.failover.succession();
+    if succession.evidence.proves(needed, &state.protections) {
+        return true;
+    }
+
+    succession.needed = succession.needed.max(needed);
+    let misses_replica = succession.evidence.misses_replica();
+    drop(succession);
+
+    state.failover.proof_due.notify_one();
+    if !misses_replica {
+        state.failover.acks_due.notify_one();
+    }
+    false
+}
+
+/// Fails unless this server may get a new marker. In that case, asks the sentinels again.
+pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
+    if !state.config.topology.has_sentinels() {
+        return Ok(());
+    }
+    if state.failover.succession().evidence.may_get_marker(&state.protections) {
+        return Ok(());
+    }
+
+    state.failover.proof_due.notify_one();
+    let detail = "its quarantine begins once more than half of the listed sentinels name it as the master; \
+         bring the other sentinels back, or remove those that are gone from the list";
+    Err(Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels))
+}
+
+/// The error for a grant or renewal whose proof has not arrived.
+pub(super) fn refusal() -> Failure {
+    let detail = "this master may have been replaced: a replica is not acknowledging its writes, and fewer than \
+         half of the listed sentinels have confirmed it in time; bring back the sentinels, or all replicas";
+    Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
+}
+
+/// Asks all sentinels whenever evidence is missing. Completes if most of them name another master
+/// than `current`.
+pub(super) async fn ask_on_demand(
+    state: &NodeState,
+    master_name: &str,
+    sentinels: &[Endpoint],
+    current: &Endpoint,
+) -> Endpoint {
+    loop {
+        state.failover.proof_due.notified().await;
+        if !lacks_evidence(state) {
+            continue;
+        }
+
+        let wait = Wait::ForMajority(Some(query_timeout(state)));
+        match query_all(state, master_name, sentinels, false, wait).await.named_by_majority() {
+            Some(master) if master == *current => {}
+            Some(successor) => return successor,
+            None => sleep(&*state.env, RETRY_PAUSE).await,
+        }
+    }
+}
+
+fn lacks_evidence(state: &NodeState) -> bool {
+    let succession = state.failover.succession();
+    let evidence = &succession.evidence;
+    !evidence.proves(succession.needed, &state.protections) || !evidence.may_get_marker(&state.protections)
+}

@@ -1,0 +1,258 @@
+use proptest::prelude::*;
+
+use super::super::ListedReplica;
+use super::*;
+use crate::protocol::safety::tests::at;
+
+const OLD: u8 = 100;
+const REPLICAS: [u8; 2] = [101, 102];
+
+fn listing(millis: u64, acknowledged: &[(u8, u64)]) -> Listing<u8> {
+    let listed =
+        |&(address, offset)| ListedReplica { address, acknowledged: Some(offset), lag: Duration::ZERO };
+    Listing { requested_at: at(millis), replicas: acknowledged.iter().map(listed).collect() }
+}
+
+/// A client that has connected at time 0, when all sentinels named the master and these replicas.
+fn connected(sentinels: u8, replicas: &[u8]) -> Succession<u8> {
+    let mut client = Succession::default();
+    for sentinel in 0..sentinels {
+        client.record_naming(&sentinel, &OLD, Some(replicas.to_vec()), at(0));
+    }
+    client.follow(&OLD, sentinels.into(), at(0));
+    client
+}
+
+fn proves(client: &Succession<u8>, millis: u64) -> bool {
+    client.proves(at(millis), &Protections::default())
+}
+
+#[test]
+fn lock_needs_proof_within_the_longest_ttl_of_its_end() {
+    let needed = |ttl| proof_needed(at(100), Duration::from_millis(ttl), Duration::from_millis(30));
+    assert_eq!([10, 30, 40].map(needed), [at(80), at(100), at(100)]);
+}
+
+#[test]
+fn replicas_prove_only_what_they_have_acknowledged_beyond() {
+    let mut client = connected(3, &REPLICAS);
+    client.record_listing(&listing(10, &[(101, 7), (102, 7)]), 7);
+    client.record_listing(&listing(20, &[(101, 9), (102, 7)]), 9);
+    assert!(!proves(&client, 1));
+
+    client.record_listing(&listing(30, &[(101, 9), (102, 8)]), 9);
+    assert!(proves(&client, 10) && !proves(&client, 11));
+}
+
+#[test]
+fn master_without_replicas_needs_no_sentinel() {
+    let mut client = connected(3, &[]);
+    client.record_listing(&listing(10, &[]), 0);
+    assert!(proves(&client, 10));
+}
+
+#[test]
+fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
+    for (replicas, is_proven) in [(None, false), (Some(vec![101]), false), (Some(vec![]), true)] {
+        let mut client = Succession::default();
+        client.record_naming(&0, &OLD, replicas, at(0));
+        client.follow(&OLD, 3, at(0));
+        client.record_listing(&listing(10, &[]), 0);
+        assert_eq!(proves(&client, 0), is_proven);
+    }
+}
+
+#[test]
+fn replica_that_has_left_counts_until_no_sentinel_lists_it() {
+    let mut client = connected(3, &[]);
+    client.record_listing(&listing(10, &[(101, 0)]), 0);
+
+    for sentinel in 0..3 {
+        client.record_listing(&listing(20, &[]), 0);
+        assert!(client.misses_replica());
+        client.record_naming(&sentinel, &OLD, Some(Vec::new()), at(20));
+    }
+    client.record_listing(&listing(30, &[]), 0);
+    assert!(!client.misses_replica() && proves(&client, 30));
+}
+
+#[test]
+fn restart_of_the_master_voids_its_checkpoint_but_not_its_replicas() {
+    let mut client = connected(3, &[]);
+    client.record_listing(&listing(10, &[(101, 0)]), 5);
+    client.follow(&OLD, 3, at(20));
+
+    client.record_listing(&listing(30, &[(101, 6)]), 6);
+    client.record_listing(&listing(40, &[]), 7);
+    assert!(!proves(&client, 1));
+}
+
+#[test]
+fn marker_needs_a_majority_since_the_master_was_chosen() {
+    let mut client = connected(3, &REPLICAS);
+    client.record_naming(&0, &OLD, None, at(10));
+    client.follow(&OLD, 3, at(10));
+    assert!(!client.may_get_marker(&Protections::default()));
+
+    client.record_naming(&1, &OLD, None, at(11));
+    assert!(client.may_get_marker(&Protections::default()));
+}
+
+/// The old master and its client are on one side. Each replica and each sentinel is on either.
+#[test]
+fn no_partition_lets_both_sides_grant() {
+    for sentinels in 1..=5 {
+        for far_side in 0..1_u32 << (sentinels + 2) {
+            let is_far = |member: u8| far_side & (1 << member) != 0;
+            let near_replicas: Vec<_> = (0..2).filter(|&replica| !is_far(sentinels + replica)).collect();
+            let mut old = connected(sentinels, &REPLICAS);
+            let mut new = Succession::default();
+            new.follow(&REPLICAS[0], sentinels.into(), at(10));
+
+            for sentinel in 0..sentinels {
+                match is_far(sentinel) {
+                    true => new.record_naming(&sentinel, &REPLICAS[0], None, at(10)),
+                    false => old.record_naming(&sentinel, &OLD, None, at(10)),
+                }
+            }
+            for offset in [10, 11] {
+                let acknowledged = |replica| if near_replicas.contains(&replica) { offset } else { 0 };
+                old.record_listing(
+                    &listing(offset, &[(101, acknowledged(0)), (102, acknowledged(1))]),
+                    offset,
+                );
+            }
+
+            // One side also stays available, whenever it has what it needs.
+            let has_successor = near_replicas.len() < 2 && new.may_get_marker(&Protections::default());
+            assert_ne!(proves(&old, 10), has_successor, "{sentinels} sentinels, far side {far_side:b}");
+        }
+    }
+}
+
+/// One step of a failover. Any message may be lost or late, which covers every partition, also one
+/// that changes or affects a single link.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Write,
+    /// A replica receives all writes. Its acknowledgement arrives with `Acknowledge`.
+    Replicate(usize),
+    Acknowledge(usize),
+    /// The master drops a replica from its list.
+    Disconnect(usize),
+    Promote(usize),
+    /// A sentinel learns of the promotion.
+    Learn(u8),
+    /// The master or a sentinel replies to the old master's client. That arrives with `Deliver`.
+    List,
+    Ask(u8, bool),
+    Deliver(usize),
+    Reconnect,
+    /// Another client asks a sentinel, and marks the successor if it may.
+    Mark(u8),
+}
+
+enum Reply {
+    Listing(Listing<u8>, u64),
+    Naming(u8, u8, Option<Vec<u8>>, Instant),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        3 => Just(Step::Write),
+        4 => (0..2_usize).prop_map(Step::Replicate),
+        4 => (0..2_usize).prop_map(Step::Acknowledge),
+        1 => (0..2_usize).prop_map(Step::Disconnect),
+        1 => (0..2_usize).prop_map(Step::Promote),
+        2 => (0..5_u8).prop_map(Step::Learn),
+        4 => Just(Step::List),
+        4 => (0..5_u8, any::<bool>()).prop_map(|(sentinel, lists)| Step::Ask(sentinel, lists)),
+        8 => (0..3_usize).prop_map(Step::Deliver),
+        1 => Just(Step::Reconnect),
+        3 => (0..5_u8).prop_map(Step::Mark),
+    ]
+}
+
+/// Whether the old master's client ever has proof for an instant after the successor got its marker.
+fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> bool {
+    let mut old = connected(sentinels, &REPLICAS);
+    let mut new = Succession::default();
+    let (mut offset, mut received, mut acknowledged) = (0, [0; 2], [Some(0); 2]);
+    let (mut promoted, mut marked_at, mut informed, mut replies) = (None, None, Vec::new(), Vec::new());
+
+    for (now, &step) in (1..).zip(steps) {
+        let named = |sentinel| promoted.filter(|_| informed.contains(&sentinel)).unwrap_or(OLD);
+        match step {
+            Step::Write => offset += 1,
+            Step::Replicate(replica) if promoted != Some(REPLICAS[replica]) => received[replica] = offset,
+            Step::Acknowledge(replica) => acknowledged[replica] = Some(received[replica]),
+            Step::Disconnect(replica) => acknowledged[replica] = None,
+            Step::Promote(replica) if promoted.is_none() => {
+                promoted = Some(REPLICAS[replica]);
+                new.follow(&REPLICAS[replica], sentinels.into(), at(now));
+            }
+            Step::Learn(sentinel) if promoted.is_some() => informed.push(sentinel % sentinels),
+            Step::List => {
+                let listed = (0..2).filter_map(|replica| Some((REPLICAS[replica], acknowledged[replica]?)));
+                replies.push(Reply::Listing(listing(now, &listed.collect::<Vec<_>>()), offset));
+            }
+            Step::Ask(sentinel, lists) => {
+                let sentinel = sentinel % sentinels;
+                replies.push(Reply::Naming(
+                    sentinel,
+                    named(sentinel),
+                    lists.then(|| REPLICAS.to_vec()),
+                    at(now),
+                ));
+            }
+            Step::Deliver(index) if index < replies.len() => match replies.remove(index) {
+                Reply::Listing(listing, offset) => old.record_listing(&listing, offset),
+                Reply::Naming(sentinel, master, replicas, at) => {
+                    old.record_naming(&sentinel, &master, replicas, at)
+                }
+            },
+            Step::Reconnect => old.follow(&OLD, sentinels.into(), at(now)),
+            Step::Mark(sentinel) => {
+                new.record_naming(&(sentinel % sentinels), &named(sentinel % sentinels), None, at(now));
+                if new.may_get_marker(protections) {
+                    marked_at.get_or_insert(now);
+                }
+            }
+            Step::Replicate(_) | Step::Promote(_) | Step::Learn(_) | Step::Deliver(_) => {}
+        }
+    }
+    marked_at.is_some_and(|marked_at| proves(&old, marked_at))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 1_024,
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn no_proof_is_later_than_the_successors_marker(
+        sentinels in 1..=5_u8,
+        steps in proptest::collection::vec(step(), 0..200),
+    ) {
+        prop_assert!(!has_false_proof(sentinels, &steps, &Protections::default()));
+    }
+}
+
+#[test]
+#[cfg(feature = "testing")]
+fn marker_by_a_minority_makes_a_proof_false() {
+    let steps = [
+        Step::Promote(0),
+        Step::Learn(0),
+        Step::Mark(0),
+        Step::Ask(1, false),
+        Step::Ask(2, false),
+        Step::Deliver(0),
+        Step::Deliver(0),
+    ];
+    assert!(has_false_proof(3, &steps, &Protections::without("no_successor").unwrap()));
+    assert!(!has_false_proof(3, &steps, &Protections::default()));
+}

@@ -1,0 +1,134 @@
+//! A lock needs proof that its master has no successor. Most locks here have the longest TTL, so
+//! each needs a proof that is newer than its request.
+
+use redlock::AcquireError;
+
+use super::switchover::{await_replicas, slow_sentinels};
+use super::*;
+
+fn guarded(config: RedisConfig) -> Locks {
+    block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).init()).unwrap()
+}
+
+#[track_caller]
+fn assert_grants_and_renews(locks: &Locks) {
+    let guard = block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap();
+    block_on(guard.extend()).unwrap();
+    block_on(guard.release()).unwrap();
+}
+
+fn kill_sentinels(group: &RedisSentinels, count: usize) {
+    (0..count).for_each(|index| group.sentinel(index).kill());
+}
+
+fn kill_replicas(group: &RedisSentinels, count: usize) {
+    (1..=count).for_each(|index| group.server(index).kill());
+    await_replicas(group.server(0), 2 - count);
+}
+
+/// Each query has a connection of its own.
+fn queries(sentinel: &RedisServer) -> u64 {
+    let info = sentinel.command(&["INFO", "stats"]).unwrap();
+    let (_, rest) = info.text().unwrap().split_once("total_connections_received:").unwrap();
+    rest.lines().next().unwrap().trim().parse().unwrap()
+}
+
+#[test]
+fn replicas_are_enough_while_all_sentinels_are_down() {
+    let group = slow_sentinels();
+    let locks = guarded(by_sentinels(&group));
+    kill_sentinels(&group, 3);
+
+    assert_grants_and_renews(&locks);
+}
+
+#[test]
+fn sentinels_are_enough_while_a_replica_is_dead() {
+    let group = slow_sentinels();
+    let locks = guarded(by_sentinels(&group));
+    kill_replicas(&group, 1);
+    assert_grants_and_renews(&locks);
+
+    kill_sentinels(&group, 1);
+    assert_grants_and_renews(&guarded(by_sentinels(&group)));
+}
+
+#[test]
+fn master_without_replicas_needs_no_sentinel() {
+    let group = slow_sentinels();
+    let master = RedisServer::start().unwrap();
+    (0..3).for_each(|index| rename(&group, index, &master));
+    let locks = guarded(by_sentinels(&group));
+    kill_sentinels(&group, 3);
+
+    assert_grants_and_renews(&locks);
+}
+
+#[test]
+fn restricted_user_needs_no_further_permission() {
+    let group = slow_sentinels();
+    let rule = by_sentinels(&group).restart_guard(true).acl_rule().replace(" +wait", "");
+    let user = ["ACL", "SETUSER", "locker", "reset", "on", ">pw"];
+    group.server(0).command(&[&user[..], &rule.split(' ').collect::<Vec<_>>()].concat()).unwrap();
+    for index in 0..3 {
+        group
+            .sentinel(index)
+            .command(&["ACL", "SETUSER", "default", "-sentinel|replicas", "-sentinel|master"])
+            .unwrap();
+    }
+
+    assert_grants_and_renews(&guarded(by_sentinels(&group).login("locker", "pw")));
+}
+
+#[test]
+fn master_stops_without_either_proof_and_resumes_with_one() {
+    let group = slow_sentinels();
+    let locks = guarded(by_sentinels(&group));
+    let held = block_on(locks.lock("held").acquire()).unwrap();
+    group.server(1).pause().unwrap();
+    kill_sentinels(&group, 2);
+
+    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+    assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
+    assert!(error.to_string().contains("may have been replaced"), "{error}");
+    assert!(block_on(held.extend()).is_err());
+
+    group.sentinel(0).restart().unwrap();
+    assert_grants_and_renews(&locks);
+
+    group.sentinel(0).kill();
+    group.server(1).resume().unwrap();
+    assert_grants_and_renews(&locks);
+}
+
+#[test]
+fn quarantine_begins_only_once_most_sentinels_name_the_master() {
+    let group = slow_sentinels();
+    kill_sentinels(&group, 2);
+    let ttl = Duration::from_secs(4);
+    let locks = block_on(patient().redis(by_sentinels(&group)).ttl(ttl).max_ttl(ttl).build()).unwrap();
+
+    eventually("the error names the cause", || {
+        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+        error.to_string().contains("more than half of the listed sentinels")
+    });
+    assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
+
+    group.sentinel(0).restart().unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+}
+
+#[test]
+fn lock_with_a_shorter_ttl_asks_no_sentinel() {
+    const LOCKS: u64 = 200;
+    let group = slow_sentinels();
+    let locks = guarded(by_sentinels(&group));
+    let before = queries(group.sentinel(0));
+
+    for number in 0..LOCKS {
+        drop(block_on(locks.lock(number.to_string()).ttl(LONG / 2).acquire()).unwrap());
+    }
+
+    // Only the regular polls remain, a few seconds apart.
+    assert!(queries(group.sentinel(0)) - before < LOCKS / 10);
+}
