@@ -41,7 +41,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("reader_release", 1),
     ("period_recheck", 5),
     ("period_quorum", 144),
-    ("period_read_all", 144),
+    ("period_read_all", 519),
     ("period_latest", 144),
     ("period_order", 1194),
     ("period_token", 144),

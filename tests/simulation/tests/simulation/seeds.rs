@@ -165,7 +165,7 @@ fn stated_steps_keep_all_invariants() {
 #[test]
 fn work_that_is_cut_short_keeps_all_invariants() {
     // Few seeds cancel work that has a takeover delay, so begin with one that does.
-    let seeds = [45].into_iter().chain(simulation::seeds_with("mixed", &["TakeoverDelay", "Elect"]));
+    let seeds = [65].into_iter().chain(simulation::seeds_with("mixed", &["TakeoverDelay", "Elect"]));
     assert_runs_pass_and_reach(seeds, "work cut short with a takeover delay");
 }
 
