@@ -18,8 +18,8 @@ fn results(prepare: impl Fn(&Client), fault: impl Fn(&World, &Client, &Held)) ->
         };
         let lock = client.locks.lock(NAME);
         match kind {
-            0 => world.sim.block_on(lock.run(|held| work(held))),
-            1 => world.sim.block_on(lock.shared().run(|held| work(held))),
+            0 => world.sim.block_on(lock.run(work)),
+            1 => world.sim.block_on(lock.shared().run(work)),
             _ => world.sim.block_on(client.locks.semaphore(NAME, 2).run(|held, _| work(held))),
         }
     })
