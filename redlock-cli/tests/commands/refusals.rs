@@ -123,7 +123,12 @@ fn user_in_the_nodes_option_gets_its_password_from_a_file() {
 
 #[test]
 fn password_in_a_change_of_nodes_is_refused() {
-    for url in ["redis://app:SECRET@127.0.0.1:1", ":SECRET@127.0.0.1:1", "redis://app:a/SECRET@127.0.0.1:1"] {
+    for url in [
+        "redis://app:SECRET@127.0.0.1:1",
+        "@redis://:SECRET@127.0.0.1:1",
+        ":SECRET@127.0.0.1:1",
+        "redis://app:a/SECRET@127.0.0.1:1",
+    ] {
         let url = url.replace("SECRET", SECRET);
         for (arguments, remedy) in [
             (&["add", &url][..], "@FILE"),

@@ -520,7 +520,7 @@ pub enum AcquireError {
     /// to a node that has restarted, so the job could run twice in its period.
     #[error(
         "a periodic job on several nodes needs a list of their records, to restore them after a restart; \
-         on Redis, grant +scan, and on memcached, move the job to another store ({})",
+         on Redis, grant +scan and do not rename SCAN, and on memcached, move the job to another store ({})",
         in_one_line(nodes)
     )]
     #[non_exhaustive]

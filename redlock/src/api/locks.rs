@@ -185,7 +185,7 @@ impl Locks {
         if restart_guard.is_mixed(driver.nodes()) {
             return Some(Readiness::new(
                 driver.quorum,
-                restart_guard.obstacles(driver.nodes(), driver.env.now()),
+                restart_guard.obstacles(driver.nodes(), &*driver.env),
             ));
         }
 

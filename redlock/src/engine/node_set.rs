@@ -19,6 +19,7 @@ use std::time::Duration;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::new_incarnation;
 use crate::engine::period::{self, PeriodError};
+use crate::env::wall_offset;
 use crate::id::{MarkRequest, MemoryStatus, Stage};
 use crate::node::NodeError;
 use crate::protocol::Progress;
@@ -257,7 +258,8 @@ impl<'a> Call<'a> {
         // The clock must be ahead of a majority of both sets together.
         let rules = RestartGuard { quorum: driver.quorum, ..plan.new };
         let settable = driver.nodes().iter().filter(|other| other.abilities().settable_clock);
-        rules.is_far_ahead(status, clock.least, settable.filter_map(|other| Some(other.clock()?.most)))
+        let others = settable.filter_map(|other| Some(other.clock()?.most));
+        rules.is_far_ahead(status, clock.least, others, wall_offset(&*driver.env))
     }
 
     /// Writes the new list of nodes and `stage` to every reachable node. The nodes are updated one

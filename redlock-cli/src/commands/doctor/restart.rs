@@ -37,9 +37,11 @@ pub(super) fn text(report: &Report) -> String {
     }
 
     if forgets_periods(report) {
-        text +=
-            "restart  --once-per jobs can run again after all nodes have restarted, even one at a time.\n";
+        text += "restart  --once-per jobs can run again if all nodes restart together.\n";
         text += "         -> use servers with `appendonly yes`\n";
+        if costs.len() > 1 {
+            text += "         -> such jobs need +scan here, and `redlock wait` between two restarts\n";
+        }
     }
     text
 }

@@ -70,7 +70,9 @@ impl<'a> Traces<'a> {
             let nodes = self.unlisted.iter().map(|error| &*error.node).collect::<Vec<_>>().join(", ");
             output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
         }
-        output::line("Only locks with the configured prefix were checked, but init affects all prefixes.");
+        output::line(
+            "Only locks with the configured prefix were checked, but init affects all prefixes, except on ZooKeeper.",
+        );
         if let Some(held) = self.held() {
             output::line("Held now:");
             for (name, node) in self.held.iter().take(MAX_NAMED_LOCKS) {

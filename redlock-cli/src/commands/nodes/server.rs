@@ -12,17 +12,17 @@ const MAX_FILE_BYTES: u64 = 16 * 1024;
 
 /// The URL that the argument called `name` gives directly, or as `@FILE`.
 pub(super) fn url(name: &str, argument: &str) -> Result<String, CliError> {
-    if let Some(path) = argument.strip_prefix('@') {
-        return read_url(path).map_err(|error| CliError::Misconfigured(format!("{name}: {path}: {error}")));
-    }
-    if !has_password(argument) {
-        return Ok(argument.to_owned());
+    // Check a path too, because an error would show a URL that is given in its place.
+    let path = argument.strip_prefix('@');
+    if has_password(path.unwrap_or(argument)) {
+        return Err(CliError::Misconfigured(format!(
+            "{name}: the URL has a password, which other users can read in the process list; put the URL into \
+             a file and pass @FILE, or leave out the login if this Redis has that of the first node"
+        )));
     }
 
-    Err(CliError::Misconfigured(format!(
-        "{name}: the URL has a password, which other users can read in the process list; put the URL into a \
-         file and pass @FILE, or leave out the login if this Redis has that of the first node"
-    )))
+    let Some(path) = path else { return Ok(argument.to_owned()) };
+    read_url(path).map_err(|error| CliError::Misconfigured(format!("{name}: {path}: {error}")))
 }
 
 /// Fails if an address of `--gone` has a login.

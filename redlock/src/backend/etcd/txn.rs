@@ -14,12 +14,12 @@ use super::keys::{ID, Keys, TOP};
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::{Description, NodeErrorKind};
 
-/// How far the counter bound can be ahead of a right clock, in microseconds. The margin saves most
-/// locks from having to write the bound.
+/// How far a new counter bound is ahead of the clock, in microseconds. The margin saves most locks
+/// from having to write the bound.
 const BOUND_LEAD_MICROS: u64 = 10_000_000;
-/// The part of that lead which a new bound leaves unused. It allows for clients whose clocks differ
-/// a little, and for requests that overtake each other.
-const BOUND_SLACK_MICROS: u64 = 1_000_000;
+/// A bound that is further ahead than this shows a wrong clock. It is far above the lead, because a
+/// counter that starts at the bound makes the next writer of that name raise it.
+const MAX_PLAUSIBLE_LEAD_MICROS: u64 = 60_000_000;
 /// A bound from this value on (the year 2226) is not a time, but shows that one counter is nearly
 /// exhausted. New counters ignore it, or all other names would be exhausted too.
 const MAX_FOLLOWED_BOUND: u64 = FencingToken::MAX / 10 * 9;
@@ -151,7 +151,7 @@ fn is_on_lease(key: &[u8], lease: i64) -> Compare {
 fn raise_top(counter: u64, now: u64) -> TxnOp {
     // Add the lead to the clock, not to the counter. New counters can start from the bound, so each
     // of them would otherwise push it further ahead.
-    let ahead_of_clock = now.saturating_add(BOUND_LEAD_MICROS - BOUND_SLACK_MICROS);
+    let ahead_of_clock = now.saturating_add(BOUND_LEAD_MICROS);
     let counter_bound = digits(counter.max(ahead_of_clock).min(FencingToken::MAX));
     let is_enough = is_above(TOP, counter.saturating_sub(1));
     TxnOp::txn(Txn::new().when([is_enough]).or_else([TxnOp::put(TOP, counter_bound, None)]))
@@ -217,7 +217,7 @@ pub(super) fn create(
 fn unless_clock_is_behind(keys: &Keys, now: u64, writes: Vec<TxnOp>) -> TxnOp {
     let is_behind = [
         Compare::create_revision(&keys.counter[..], CompareOp::Equal, 0),
-        is_above(TOP, now.saturating_add(BOUND_LEAD_MICROS).min(FencingToken::MAX)),
+        is_above(TOP, now.saturating_add(MAX_PLAUSIBLE_LEAD_MICROS).min(FencingToken::MAX)),
         Compare::value(TOP, CompareOp::Less, digits(MAX_FOLLOWED_BOUND)),
     ];
     TxnOp::txn(Txn::new().when(is_behind).and_then([TxnOp::get(TOP, None)]).or_else(writes))

@@ -299,7 +299,7 @@ impl Driver {
     /// Counts how many of these nodes may grant, given their markers and clocks.
     fn count_granting(&self, nodes: &[usize]) -> usize {
         let Some(restart_guard) = &self.restart_guard else { return nodes.len() };
-        let obstacles = restart_guard.obstacles(&self.nodes, self.env.now());
+        let obstacles = restart_guard.obstacles(&self.nodes, &*self.env);
         nodes.iter().filter(|&&node| obstacles.iter().all(|one| one.node != self.addresses[node])).count()
     }
 }

@@ -279,7 +279,7 @@ impl<'a> NodeMonitor<'a> {
     /// The nodes whose time must stay out of floors, by their latest replies.
     fn far_ahead(&self) -> NodeMask {
         self.restart_guard.observe_clocks(self.driver.nodes());
-        self.restart_guard.far_ahead(self.driver.statuses().into_iter(), self.driver.env.now())
+        self.restart_guard.far_ahead(self.driver.statuses().into_iter(), &*self.driver.env)
     }
 
     /// The time of a node's clock in microseconds.

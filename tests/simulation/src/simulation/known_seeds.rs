@@ -60,7 +60,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("never_shorten", 39),
     ("fence_clamp", 624),
     ("clock_guard", 924),
-    ("own_clock", 1074),
+    ("own_clock", 1374),
     ("fence_extend", 1144),
     ("restore", 34),
     ("fence_floor", 269),

@@ -46,12 +46,12 @@ pub(super) async fn choose(
         return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
     }
 
-    let (master, replaced) = match replies.named_by_majority().or_else(|| replies.undisputed()) {
-        Some(master) => (master, Vec::new()),
+    let (master, aliases, replaced) = match replies.named_by_majority().or_else(|| replies.undisputed()) {
+        Some(master) => (master, Vec::new(), Vec::new()),
         None => {
             let comparison = Box::pin(Comparison::run(state, master_name, sentinels, &replies)).await;
             let chosen = comparison.chosen(sentinels)?;
-            (chosen.master.clone(), comparison.outdated_by(chosen))
+            (chosen.master.clone(), comparison.aliases_of(chosen), comparison.outdated_by(chosen))
         }
     };
 
@@ -65,7 +65,8 @@ pub(super) async fn choose(
     let mut replicas: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
     replicas.retain(|replica| !replaced.contains(&replica.address));
     state.failover.follow(&master, replicas);
-    state.failover.succession().evidence.follow(&master, sentinels.len(), chosen_at);
+    let addresses = [vec![master.clone()], aliases].concat();
+    state.failover.succession().evidence.follow(addresses, sentinels.len(), chosen_at);
     state.failover.master().identity.descriptions = descriptions;
     Ok(master)
 }
@@ -192,6 +193,12 @@ impl Comparison {
             .iter()
             .filter_map(|&stray| Some((stray, self.claims[stray].as_ref()?.master.clone())))
             .collect()
+    }
+
+    /// The addresses at which this client has found the process of the chosen master.
+    fn aliases_of(&self, chosen: &Claim<Endpoint>) -> Vec<Endpoint> {
+        let is_same = |claim: &&Claim<Endpoint>| claim.run_id.is_some() && claim.run_id == chosen.run_id;
+        self.claims.iter().flatten().filter(is_same).map(|claim| claim.master.clone()).collect()
     }
 
     /// The masters whose lower epoch proves that they preceded the chosen one.

@@ -343,6 +343,9 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
 
     let listing = Listing { requested_at, replicas };
     state.failover.succession().evidence.record_listing(&listing, offset);
+    if state.failover.misses_replica() {
+        state.failover.lookup_due.notify_one();
+    }
 
     let now = state.env.now();
     let mut master = state.failover.master();

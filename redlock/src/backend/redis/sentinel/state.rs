@@ -31,6 +31,8 @@ pub(crate) struct FailoverState {
     pub(super) acks_due: Notify,
     /// Notified when a lock or a marker needs newer replies from the sentinels.
     pub(super) proof_due: Notify,
+    /// Notified when the master does not list a known replica, at least not by that address.
+    pub(super) lookup_due: Notify,
     /// Notified when there is a new suspect to query.
     pub(super) inquiry_due: Notify,
     /// Notified when a failover is suspected, so the sentinels may soon name another master.

@@ -4,7 +4,11 @@
 //! The regular polls and checks usually keep the proof recent enough. This module asks all
 //! sentinels only for a lock that needs a newer one, or for a master that needs a marker.
 
+use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::time::Duration;
+
+use futures::future::join_all;
 
 use super::{Wait, query_all, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
@@ -16,6 +20,8 @@ use crate::node::{Cause, NodeErrorKind};
 
 /// The pause after a round in which no majority has named the master.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The pause between two lookups of the replicas' names.
+const LOOKUP_PAUSE: Duration = Duration::from_secs(10);
 
 /// Whether the master had no successor at `needed`. If that is unknown, asks for newer evidence.
 pub(super) fn prove(state: &NodeState, needed: Instant) -> bool {
@@ -52,7 +58,7 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
 
 /// The error for a grant or renewal whose proof has not arrived.
 pub(super) fn refusal() -> Failure {
-    let detail = "this master may have been replaced: a replica is not acknowledging its writes, and fewer than \
+    let detail = "this master may have been replaced: not every replica is known to receive its writes, and fewer than \
          half of the listed sentinels have confirmed it in time; bring back the sentinels, or all replicas";
     Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
 }
@@ -78,6 +84,26 @@ pub(super) async fn ask_on_demand(
             None => sleep(&*state.env, RETRY_PAUSE).await,
         }
     }
+}
+
+/// Resolves the replicas' host names while one of them seems to be missing.
+pub(super) async fn look_up_replicas(state: &NodeState) -> Infallible {
+    loop {
+        state.failover.lookup_due.notified().await;
+
+        let replicas = state.failover.succession().evidence.replicas();
+        join_all(replicas.iter().filter(|replica| replica.is_name()).map(|name| look_up(state, name))).await;
+        sleep(&*state.env, LOOKUP_PAUSE).await;
+    }
+}
+
+async fn look_up(state: &NodeState, name: &Endpoint) {
+    let Ok(addresses) = state.dialer.resolve(name).await else { return };
+
+    let to_endpoint =
+        |address: &SocketAddr| Endpoint { host: address.ip().to_string(), port: address.port() };
+    let resolved = addresses.iter().map(to_endpoint).collect();
+    state.failover.succession().evidence.record_lookup(name, resolved);
 }
 
 fn lacks_evidence(state: &NodeState) -> bool {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::fleet::voting::restart_guard::Shift;
+use crate::env::wall_offset;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::MarkRequest;
 use crate::protocol::LostReason;
@@ -121,6 +122,7 @@ impl NodeMonitor<'_> {
         seen: &[ObservedNode],
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
+        let wall = wall_offset(&*self.driver.env);
         let mut state = self.restart_guard.state();
         let mut requests = Vec::new();
 
@@ -128,7 +130,7 @@ impl NodeMonitor<'_> {
             // No token has come from a clock that was far ahead, so its correction needs no floor.
             let status = seen[node].status;
             let others = state.clocks.recent_offsets(now);
-            if self.restart_guard.rules.is_far_ahead(status, moved.before, others) && moved.by < 0 {
+            if self.restart_guard.rules.is_far_ahead(status, moved.before, others, wall) && moved.by < 0 {
                 continue;
             }
 

@@ -26,7 +26,7 @@ impl NodeMonitor<'_> {
             membership::roster_to_spread(&self.restart_guard.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
 
-        let far_ahead = self.restart_guard.far_ahead(seen.iter().map(|node| node.status), now);
+        let far_ahead = self.restart_guard.far_ahead(seen.iter().map(|node| node.status), &*self.driver.env);
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, far_ahead, now);
         self.detect_replaced_set(&judgement.actions);
 

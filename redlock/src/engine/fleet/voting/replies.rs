@@ -110,7 +110,7 @@ impl Driver {
     #[cold]
     fn lead_if_far_ahead(&self, node: usize) -> Option<i64> {
         let status = self.nodes[node].memory_status();
-        self.restart_guard.as_ref()?.lead_if_far_ahead(node, status, self.env.now())
+        self.restart_guard.as_ref()?.lead_if_far_ahead(node, status, &*self.env)
     }
 
     /// Returns the error for a vote that does not count, and records it in the metrics.

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::Notify;
 
 use crate::engine::settings::Settings;
-use crate::env::{MutexGuard, lock};
+use crate::env::{Env, MutexGuard, lock, wall_offset};
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::Node;
 use crate::protections::Protections;
@@ -167,10 +167,10 @@ impl RestartGuardState {
     }
 
     /// The nodes whose time must stay out of floors, by the clock readings that are recorded.
-    pub(crate) fn far_ahead(&self, statuses: impl Iterator<Item = MemoryStatus>, now: Instant) -> NodeMask {
+    pub(crate) fn far_ahead(&self, statuses: impl Iterator<Item = MemoryStatus>, env: &dyn Env) -> NodeMask {
         let mut far_ahead = NodeMask::default();
         for (node, status) in statuses.enumerate() {
-            if self.lead_if_far_ahead(node, status, now).is_some() {
+            if self.lead_if_far_ahead(node, status, env).is_some() {
                 far_ahead.insert(node);
             }
         }
@@ -180,14 +180,16 @@ impl RestartGuardState {
     /// If this node is [far ahead](RestartGuard::is_far_ahead), returns its clock's distance from
     /// the median.
     #[cold]
-    pub(crate) fn lead_if_far_ahead(&self, node: usize, status: MemoryStatus, now: Instant) -> Option<i64> {
+    pub(crate) fn lead_if_far_ahead(&self, node: usize, status: MemoryStatus, env: &dyn Env) -> Option<i64> {
         // A lock without a token can use the node, so such a client admits it.
         if !self.has_fencing {
             return None;
         }
 
+        let now = env.now();
+        let wall = wall_offset(env);
         let clocks = &self.state().clocks;
-        if !self.rules.is_far_ahead(status, clocks.steady_offset(node)?, clocks.recent_offsets(now)) {
+        if !self.rules.is_far_ahead(status, clocks.steady_offset(node)?, clocks.recent_offsets(now), wall) {
             return None;
         }
         self.rules.clock_too_far(clocks, node, now)

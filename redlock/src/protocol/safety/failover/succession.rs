@@ -50,18 +50,31 @@ struct Naming<A> {
 /// The master that the client follows.
 #[derive(Debug)]
 struct Master<A> {
-    address: A,
+    /// Its address, followed by any others under which sentinels name the same process.
+    addresses: Vec<A>,
     /// When the client began to ask the sentinels for its present connection.
     chosen_at: Instant,
     /// The latest instant at which it had no successor.
     proven_at: Option<Instant>,
-    /// Each replica that it has listed, and when it last did. A replica that has left may have been
-    /// promoted, so it stays until the sentinels do not know it either.
-    replicas: Vec<(A, Instant)>,
+    /// Each replica that it or a sentinel has listed. A replica that has left may have been
+    /// promoted, so it stays until no sentinel knows it.
+    replicas: Vec<Replica<A>>,
+    /// Whether a sentinel has listed the replicas. Only that shows one that left before the client
+    /// connected.
+    has_sentinels_list: bool,
     /// Its replication offset at some time after this instant.
     checkpoint: Option<(u64, Instant)>,
     /// Whether its latest listing lacked the acknowledgement of a replica.
     misses_replica: bool,
+}
+
+#[derive(Debug)]
+struct Replica<A> {
+    address: A,
+    /// The addresses that its host name resolves to. A master and its sentinels often list one
+    /// server in different ways.
+    resolved: Vec<A>,
+    listed_at: Instant,
 }
 
 impl<A> Default for Succession<A> {
@@ -90,24 +103,44 @@ impl<A: Clone + PartialEq> Succession<A> {
         self.master.as_ref().is_some_and(|master| master.misses_replica)
     }
 
-    /// Starts a connection to a master, which the client has chosen by asking its `sentinels` from
-    /// `chosen_at` on.
-    pub(crate) fn follow(&mut self, address: &A, sentinels: usize, chosen_at: Instant) {
-        let earlier = self.master.take().filter(|master| master.address == *address);
+    /// The addresses of all known replicas.
+    pub(crate) fn replicas(&self) -> Vec<A> {
+        let replicas = self.master.iter().flat_map(|master| &master.replicas);
+        replicas.map(|replica| replica.address.clone()).collect()
+    }
+
+    /// Starts a connection to the master at these `addresses`, which the client has chosen by asking
+    /// its `sentinels` from `chosen_at` on.
+    pub(crate) fn follow(&mut self, addresses: Vec<A>, sentinels: usize, chosen_at: Instant) {
+        let earlier = self
+            .master
+            .take()
+            .filter(|master| master.addresses.iter().any(|known| addresses.contains(known)));
         let proven_at = earlier.as_ref().and_then(|master| master.proven_at);
+        let has_sentinels_list = earlier.as_ref().is_some_and(|master| master.has_sentinels_list);
         let replicas = earlier.map(|master| master.replicas).unwrap_or_default();
 
         // Drop the checkpoint, because a restarted master counts its offsets anew.
         self.master = Some(Master {
-            address: address.clone(),
+            addresses,
             chosen_at,
             proven_at,
             replicas,
+            has_sentinels_list,
             checkpoint: None,
             misses_replica: false,
         });
         self.sentinels = sentinels;
+        self.adopt_lists();
         self.prove_by_sentinels();
+    }
+
+    /// Records the addresses that a replica's host name resolves to.
+    pub(crate) fn record_lookup(&mut self, name: &A, resolved: Vec<A>) {
+        let mut replicas = self.master.iter_mut().flat_map(|master| &mut master.replicas);
+        if let Some(replica) = replicas.find(|replica| replica.address == *name) {
+            replica.resolved = resolved;
+        }
     }
 
     /// Records that a sentinel has named `master`, with its `replicas` if it has listed them.
@@ -128,17 +161,18 @@ impl<A: Clone + PartialEq> Succession<A> {
         let replicas = replicas.map(|replicas| (replicas, asked_at)).or(earlier);
         self.namings.push(Naming { sentinel: sentinel.clone(), master: master.clone(), asked_at, replicas });
 
-        self.forget_removed_replicas();
+        self.adopt_lists();
         self.prove_by_sentinels();
     }
 
     /// Records the master's list of replicas, and its replication offset in the same reply.
     pub(crate) fn record_listing(&mut self, listing: &Listing<A>, offset: u64) {
         let Some(master) = &mut self.master else { return };
-        master.remember(listing);
+        for listed in &listing.replicas {
+            master.remember(&listed.address, listing.requested_at);
+        }
 
-        let acknowledged = self.acknowledged_by_all(listing);
-        let Some(master) = &mut self.master else { return };
+        let acknowledged = master.acknowledged_by_all(listing);
         master.misses_replica = acknowledged.is_none();
 
         // Keep a checkpoint until it is passed, because a busy master is always ahead of its
@@ -156,35 +190,6 @@ impl<A: Clone + PartialEq> Succession<A> {
         }
     }
 
-    /// The lowest offset that a known replica has acknowledged, or the greatest number if there is
-    /// no replica. `None` if one is missing from the listing, or if there may be unknown ones.
-    fn acknowledged_by_all(&self, listing: &Listing<A>) -> Option<u64> {
-        let master = self.master.as_ref()?;
-        let mut monitored = self.namings_of_master().filter_map(|naming| naming.replicas.as_ref()).peekable();
-
-        // A master forgets a replica that has left. So a new client needs a sentinel's list, or the
-        // sentinels' proof that none has been promoted so far.
-        let is_complete = monitored.peek().is_some() || master.proven_at.is_some();
-        if !is_complete || master.replicas.len() > MAX_REPLICAS {
-            return None;
-        }
-
-        // A sentinel that has missed a failover still lists the new master as a replica.
-        let monitored =
-            monitored.flat_map(|(replicas, _)| replicas).filter(|&replica| *replica != master.address);
-        for replica in master.replicas.iter().map(|(replica, _)| replica).chain(monitored) {
-            if !listing.replicas.iter().any(|listed| listed.address == *replica) {
-                return None;
-            }
-        }
-
-        let mut lowest = u64::MAX;
-        for listed in &listing.replicas {
-            lowest = lowest.min(listed.acknowledged?);
-        }
-        Some(lowest)
-    }
-
     fn prove_by_sentinels(&mut self) {
         let mut times: Vec<_> = self.namings_of_master().map(|naming| naming.asked_at).collect();
         times.sort_unstable();
@@ -197,25 +202,36 @@ impl<A: Clone + PartialEq> Succession<A> {
         }
     }
 
-    /// Forgets the replicas that left before every sentinel's latest list. Those lists still have
-    /// each one that can be promoted.
-    fn forget_removed_replicas(&mut self) {
-        let lists = self.namings_of_master().filter_map(|naming| naming.replicas.as_ref());
-        let times: Vec<_> = lists.map(|&(_, at)| at).collect();
-        if times.len() < self.sentinels {
-            return;
+    /// Adds the replicas that the sentinels list for this master. They stay if a sentinel goes on
+    /// to name one of them.
+    fn adopt_lists(&mut self) {
+        let Some(master) = &mut self.master else { return };
+
+        let mut times = Vec::new();
+        for naming in &self.namings {
+            let Some((replicas, listed_at)) = &naming.replicas else { continue };
+            if !master.addresses.contains(&naming.master) {
+                continue;
+            }
+
+            times.push(*listed_at);
+            master.has_sentinels_list = true;
+            for replica in replicas {
+                master.remember(replica, *listed_at);
+            }
         }
 
-        if let Some(&oldest) = times.iter().min()
-            && let Some(master) = &mut self.master
+        // A replica that is in no sentinel's latest list cannot be promoted.
+        if times.len() >= self.sentinels
+            && let Some(&oldest) = times.iter().min()
         {
-            master.replicas.retain(|&(_, listed_at)| listed_at >= oldest);
+            master.replicas.retain(|replica| replica.listed_at >= oldest);
         }
     }
 
     fn namings_of_master(&self) -> impl Iterator<Item = &Naming<A>> {
-        let address = self.master.as_ref().map(|master| &master.address);
-        self.namings.iter().filter(move |naming| Some(&naming.master) == address)
+        let addresses = self.master.as_ref().map_or(&[][..], |master| &master.addresses);
+        self.namings.iter().filter(|naming| addresses.contains(&naming.master))
     }
 }
 
@@ -224,13 +240,50 @@ impl<A: Clone + PartialEq> Master<A> {
         self.proven_at = self.proven_at.max(Some(at));
     }
 
-    /// Adds the listed replicas. One entry beyond [`MAX_REPLICAS`] shows that there are too many.
-    fn remember(&mut self, listing: &Listing<A>) {
-        for listed in &listing.replicas {
-            self.replicas.retain(|(known, _)| *known != listed.address);
-            if self.replicas.len() <= MAX_REPLICAS {
-                self.replicas.push((listed.address.clone(), listing.requested_at));
+    /// Adds a listed replica. One entry beyond [`MAX_REPLICAS`] shows that there are too many.
+    fn remember(&mut self, address: &A, listed_at: Instant) {
+        if let Some(known) = self.replicas.iter_mut().find(|known| known.address == *address) {
+            known.listed_at = known.listed_at.max(listed_at);
+            return;
+        }
+
+        if self.replicas.len() <= MAX_REPLICAS {
+            self.replicas.push(Replica { address: address.clone(), resolved: Vec::new(), listed_at });
+        }
+    }
+
+    /// The lowest offset that a known replica has acknowledged, or the greatest number if there is
+    /// no replica. `None` if one is missing from the listing, or if there may be unknown ones.
+    fn acknowledged_by_all(&self, listing: &Listing<A>) -> Option<u64> {
+        if !self.has_sentinels_list || self.replicas.len() > MAX_REPLICAS {
+            return None;
+        }
+
+        let is_listed =
+            |replica: &&Replica<A>| listing.replicas.iter().any(|listed| listed.address == replica.address);
+        for replica in &self.replicas {
+            // Sentinels can list the master among its own replicas, after a failover or under a
+            // second name.
+            let is_master = self.addresses.iter().any(|address| replica.is_at(address));
+            if !is_master && !self.replicas.iter().filter(is_listed).any(|listed| listed.is_same(replica)) {
+                return None;
             }
         }
+
+        let mut lowest = u64::MAX;
+        for listed in &listing.replicas {
+            lowest = lowest.min(listed.acknowledged?);
+        }
+        Some(lowest)
+    }
+}
+
+impl<A: PartialEq> Replica<A> {
+    fn is_at(&self, address: &A) -> bool {
+        self.address == *address || self.resolved.contains(address)
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        self.is_at(&other.address) || other.is_at(&self.address)
     }
 }

@@ -312,7 +312,8 @@ impl RestartGuard {
 
     /// Whether a node that is not admitted has a clock so far ahead that no fencing token can come
     /// from it. Its time then stays out of all floors. `offset` is the least offset of that clock
-    /// from ours, and `others` has the greatest offset of each clock that can be set.
+    /// from ours, `others` has the greatest offset of each clock that can be set, and `wall` is the
+    /// offset of this machine's wall clock.
     ///
     /// An admitted node never qualifies, because it may have granted while most clocks were as
     /// wrong as its own.
@@ -321,6 +322,7 @@ impl RestartGuard {
         status: MemoryStatus,
         offset: i64,
         others: impl Iterator<Item = i64>,
+        wall: i64,
     ) -> bool {
         if status.may_grant() || !self.protections.near_clocks() {
             return false;
@@ -329,7 +331,11 @@ impl RestartGuard {
         // The clocks of a round's votes are within `max_ttl` of their median, and so within twice
         // that of each other. Each round includes a node of the quorum that this clock is ahead of.
         let limit = offset.saturating_sub_unsigned(micros(2 * self.wanted.max_ttl));
-        others.filter(|&other| other < limit).count() >= self.quorum.size()
+        let is_ahead_of_quorum = others.filter(|&other| other < limit).count() >= self.quorum.size();
+
+        // The quorum may be behind instead, as after a power cut. This clock then keeps tokens from
+        // falling.
+        is_ahead_of_quorum && wall < limit
     }
 
     /// Returns how far a node's clock is from the median, if it is too far for the node to issue

@@ -59,6 +59,28 @@ fn slow_clock_does_not_push_the_bound_ahead() {
 }
 
 #[test]
+fn slightly_fast_clock_moves_no_other_name() {
+    let ensemble = start_unsynced(1);
+    token(&with_clock_off_by(&ensemble, 30), "a", 1);
+
+    assert!(token(&with_clock_off_by(&ensemble, 0), "b", 1) < real_env().unwrap().wall_micros());
+}
+
+#[test]
+fn new_names_follow_the_clock_again_once_the_bound_is_deleted() {
+    let ensemble = start_unsynced(1);
+    let node = with_clock_off_by(&ensemble, 0);
+    let follows_clock = |lock| token(&node, lock, 1) < real_env().unwrap().wall_micros();
+    let before = token(&with_clock_off_by(&ensemble, 86_400), "a", 1);
+    assert!(!follows_clock("b"));
+
+    // The key is `#redlock:top`, in Base64.
+    ensemble.ask("kv/deleterange", r#"{"key":"I3JlZGxvY2s6dG9w"}"#).unwrap();
+    assert!(follows_clock("c"));
+    assert!(token(&node, "a", 2) > before, "a name keeps its counter");
+}
+
+#[test]
 fn right_clock_ignores_the_bound() {
     let ensemble = start_unsynced(1);
     let node = with_clock_off_by(&ensemble, 0);

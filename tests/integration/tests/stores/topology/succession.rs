@@ -43,6 +43,23 @@ fn replicas_are_enough_while_all_sentinels_are_down() {
 }
 
 #[test]
+fn replica_that_the_sentinels_list_by_another_address_counts() {
+    let group = slow_sentinels();
+    let (master, replica) = (group.server(0), group.server(1));
+    replica.command(&["CONFIG", "SET", "replica-announce-ip", "localhost"]).unwrap();
+    master.command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
+    eventually("the master lists the name", || {
+        let info = master.command(&["INFO", "replication"]).unwrap();
+        let info = info.text().unwrap();
+        info.contains("ip=localhost") && info.matches("state=online").count() == 2
+    });
+
+    let locks = guarded(by_sentinels(&group));
+    kill_sentinels(&group, 3);
+    assert_grants_and_renews(&locks);
+}
+
+#[test]
 fn sentinels_are_enough_while_a_replica_is_dead() {
     let group = slow_sentinels();
     let locks = guarded(by_sentinels(&group));

@@ -35,7 +35,7 @@ impl RestartGuardState {
 
             let now = env.now();
             let snapshot = self.snapshot(nodes, now);
-            (self.obstacles(nodes, now), snapshot)
+            (self.obstacles(nodes, env), snapshot)
         })
     }
 
@@ -68,7 +68,8 @@ impl RestartGuardState {
 
     /// The nodes that would not grant now because of their settings, markers or clocks, with the
     /// reasons.
-    pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
+    pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], env: &dyn Env) -> Vec<Obstacle> {
+        let now = env.now();
         self.observe_clocks(nodes);
         let foreign = self.errors(nodes, &self.exclusions(nodes));
 
@@ -82,7 +83,7 @@ impl RestartGuardState {
             let kind = if let Some(error) = foreign.iter().find(|error| error.node == address) {
                 ObstacleKind::Failed(error.clone())
             } else if status.marker().is_some()
-                && let Some(lead) = self.lead_if_far_ahead(index, status, now)
+                && let Some(lead) = self.lead_if_far_ahead(index, status, env)
             {
                 // The quarantine lasts until the clock is corrected.
                 let reason = Rejection::ClockTooFar(lead);

@@ -19,7 +19,7 @@ fn connected(sentinels: u8, replicas: &[u8]) -> Succession<u8> {
     for sentinel in 0..sentinels {
         client.record_naming(&sentinel, &OLD, Some(replicas.to_vec()), at(0));
     }
-    client.follow(&OLD, sentinels.into(), at(0));
+    client.follow(vec![OLD], sentinels.into(), at(0));
     client
 }
 
@@ -56,7 +56,7 @@ fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
     for (replicas, is_proven) in [(None, false), (Some(vec![101]), false), (Some(vec![]), true)] {
         let mut client = Succession::default();
         client.record_naming(&0, &OLD, replicas, at(0));
-        client.follow(&OLD, 3, at(0));
+        client.follow(vec![OLD], 3, at(0));
         client.record_listing(&listing(10, &[]), 0);
         assert_eq!(proves(&client, 0), is_proven);
     }
@@ -77,10 +77,53 @@ fn replica_that_has_left_counts_until_no_sentinel_lists_it() {
 }
 
 #[test]
+fn majority_does_not_replace_a_list_of_the_replicas() {
+    let mut client = Succession::default();
+    (0..3).for_each(|sentinel| client.record_naming(&sentinel, &OLD, None, at(0)));
+    client.follow(vec![OLD], 3, at(0));
+    client.record_listing(&listing(10, &[]), 0);
+    assert!(proves(&client, 0) && !proves(&client, 1));
+}
+
+#[test]
+fn replica_stays_known_when_its_sentinel_names_it_as_the_master() {
+    let mut client = Succession::default();
+    client.record_naming(&0, &OLD, Some(vec![101]), at(0));
+    client.follow(vec![OLD], 2, at(0));
+
+    client.record_naming(&0, &101, Some(vec![OLD]), at(10));
+    client.record_listing(&listing(20, &[]), 0);
+    assert!(!proves(&client, 1));
+}
+
+#[test]
+fn replica_is_recognised_under_its_host_name() {
+    const NAME: u8 = 201;
+    for (by_sentinels, by_master) in [(NAME, 101), (101, NAME)] {
+        let mut client = connected(3, &[by_sentinels]);
+        client.record_listing(&listing(10, &[(by_master, 0)]), 0);
+        assert!(client.misses_replica());
+
+        client.record_lookup(&NAME, vec![101]);
+        client.record_listing(&listing(20, &[(by_master, 1)]), 1);
+        assert!(proves(&client, 10));
+    }
+}
+
+#[test]
+fn sentinels_may_name_one_master_by_several_addresses() {
+    let mut client = Succession::default();
+    client.record_naming(&0, &OLD, None, at(0));
+    client.record_naming(&1, &200, None, at(0));
+    client.follow(vec![OLD, 200], 2, at(0));
+    assert!(client.may_get_marker(&Protections::default()));
+}
+
+#[test]
 fn restart_of_the_master_voids_its_checkpoint_but_not_its_replicas() {
     let mut client = connected(3, &[]);
     client.record_listing(&listing(10, &[(101, 0)]), 5);
-    client.follow(&OLD, 3, at(20));
+    client.follow(vec![OLD], 3, at(20));
 
     client.record_listing(&listing(30, &[(101, 6)]), 6);
     client.record_listing(&listing(40, &[]), 7);
@@ -91,7 +134,7 @@ fn restart_of_the_master_voids_its_checkpoint_but_not_its_replicas() {
 fn marker_needs_a_majority_since_the_master_was_chosen() {
     let mut client = connected(3, &REPLICAS);
     client.record_naming(&0, &OLD, None, at(10));
-    client.follow(&OLD, 3, at(10));
+    client.follow(vec![OLD], 3, at(10));
     assert!(!client.may_get_marker(&Protections::default()));
 
     client.record_naming(&1, &OLD, None, at(11));
@@ -107,7 +150,7 @@ fn no_partition_lets_both_sides_grant() {
             let near_replicas: Vec<_> = (0..2).filter(|&replica| !is_far(sentinels + replica)).collect();
             let mut old = connected(sentinels, &REPLICAS);
             let mut new = Succession::default();
-            new.follow(&REPLICAS[0], sentinels.into(), at(10));
+            new.follow(vec![REPLICAS[0]], sentinels.into(), at(10));
 
             for sentinel in 0..sentinels {
                 match is_far(sentinel) {
@@ -168,14 +211,15 @@ fn step() -> impl Strategy<Value = Step> {
         4 => Just(Step::List),
         4 => (0..5_u8, any::<bool>()).prop_map(|(sentinel, lists)| Step::Ask(sentinel, lists)),
         8 => (0..3_usize).prop_map(Step::Deliver),
-        1 => Just(Step::Reconnect),
+        2 => Just(Step::Reconnect),
         3 => (0..5_u8).prop_map(Step::Mark),
     ]
 }
 
 /// Whether the old master's client ever has proof for an instant after the successor got its marker.
 fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> bool {
-    let mut old = connected(sentinels, &REPLICAS);
+    // The client starts with nothing, so it may connect at any stage of the failover.
+    let mut old = Succession::default();
     let mut new = Succession::default();
     let (mut offset, mut received, mut acknowledged) = (0, [0; 2], [Some(0); 2]);
     let (mut promoted, mut marked_at, mut informed, mut replies) = (None, None, Vec::new(), Vec::new());
@@ -189,7 +233,7 @@ fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> 
             Step::Disconnect(replica) => acknowledged[replica] = None,
             Step::Promote(replica) if promoted.is_none() => {
                 promoted = Some(REPLICAS[replica]);
-                new.follow(&REPLICAS[replica], sentinels.into(), at(now));
+                new.follow(vec![REPLICAS[replica]], sentinels.into(), at(now));
             }
             Step::Learn(sentinel) if promoted.is_some() => informed.push(sentinel % sentinels),
             Step::List => {
@@ -211,7 +255,7 @@ fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> 
                     old.record_naming(&sentinel, &master, replicas, at)
                 }
             },
-            Step::Reconnect => old.follow(&OLD, sentinels.into(), at(now)),
+            Step::Reconnect => old.follow(vec![OLD], sentinels.into(), at(now)),
             Step::Mark(sentinel) => {
                 new.record_naming(&(sentinel % sentinels), &named(sentinel % sentinels), None, at(now));
                 if new.may_get_marker(protections) {
@@ -245,6 +289,7 @@ proptest! {
 #[cfg(feature = "testing")]
 fn marker_by_a_minority_makes_a_proof_false() {
     let steps = [
+        Step::Reconnect,
         Step::Promote(0),
         Step::Learn(0),
         Step::Mark(0),

@@ -117,9 +117,12 @@ fn clock_is_far_ahead_only_of_a_quorum_and_before_admission() {
         (admitted(1, OURS), LIMIT + 1, [0, 0], false),
         (UNGUARDED, LIMIT + 1, [0, 0], false),
     ] {
-        let is_far_ahead = guard().is_far_ahead(status, offset, others.into_iter());
+        let is_far_ahead = guard().is_far_ahead(status, offset, others.into_iter(), 0);
         assert_eq!(is_far_ahead, expected, "{status:?} {offset} {others:?}");
     }
+
+    let is_quorum_behind = !guard().is_far_ahead(EMPTY, 0, [-2 * LIMIT; 2].into_iter(), 0);
+    assert!(is_quorum_behind, "the client's own clock decides who is wrong");
 }
 
 #[test]
