@@ -85,7 +85,7 @@ impl Store for Sentinel {
 
     fn assemble(&self, machines: &[Machine]) -> Result<()> {
         // A sentinel that misses a replica at first looks again only after 10 s.
-        wait_for_reply(&machines[0], PORT, "INFO replication", "min_slaves_good_slaves:2")?;
+        wait_for_reply(&machines[0], PORT, "INFO replication", "connected_slaves:2")?;
 
         let mut commands = vec![format!("SENTINEL MONITOR {NAME} {} {PORT} 2", FIRST_MASTER.ip())];
         if self.fails_over {
