@@ -244,8 +244,8 @@ protections! {
     /// Behind Sentinel, a grant counts only if no replica was promoted, and a renewal waits for the
     /// replicas.
     planned_failover,
-    /// Behind Sentinel, a lock needs recent proof that its master has no successor, and a new master
-    /// gets its marker only once most sentinels name it.
+    /// Behind Sentinel, a lock needs recent proof that its master has no successor, and a new
+    /// master gets its marker only once most sentinels name it.
     no_successor,
     /// A lock that is restored on a single node is lost if the fencing counter shows that a rival
     /// has had it.

@@ -341,8 +341,9 @@ impl Lock {
     /// overlap.
     ///
     /// Several nodes must be able to list their records, so that one that has restarted can get
-    /// them back. Redis needs the permission `+scan` for that, and memcached cannot do it. Otherwise
-    /// acquiring fails with [`AcquireError::CannotListPeriods`]. A single node needs no list.
+    /// them back. Redis needs the permission `+scan` for that, and memcached cannot do it.
+    /// Otherwise acquiring fails with [`AcquireError::CannotListPeriods`]. A single node needs no
+    /// list.
     ///
     /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing
     /// token.

@@ -97,8 +97,9 @@ pub(super) fn require_prefix(table: &Table<'_>, backend: Backend) -> Result<(), 
 
     let problem = "this table needs a prefix, because clients with different ones do not exclude each other. \
                    Write prefix = \"due:lock\" to keep the locks of clients that run with this file, as due \
-                   does. Clients with URLs have \"redlock\", so write that if this file is new and replaces URLs or \
-                   --local. Any other value moves the locks, so stop every client that has this setting first";
+                   does. Clients with URLs have \"redlock\", after the path of a ZooKeeper URL, as in \
+                   \"app/redlock\"; write that if this file is new and replaces URLs or --local. Any other \
+                   value moves the locks, so stop every client that has this setting first";
     Err(table.error(ConfigErrorKind::Incomplete, problem).at_key("prefix"))
 }
 

@@ -100,7 +100,8 @@ impl ClientState {
 
     /// Stops acquisitions and leaders, withdraws all waiters, and releases every lease that has not
     /// been delivered to a caller. Then waits until all guards are dropped, all releases are
-    /// settled and all period records are copied, for `timeout` at most. Returns whether that was enough time.
+    /// settled and all period records are copied, for `timeout` at most. Returns whether that was
+    /// enough time.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);

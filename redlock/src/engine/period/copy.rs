@@ -31,8 +31,8 @@ pub(crate) async fn copy_all(
 ) -> Result<usize, PeriodError> {
     let copier = Copier { driver, before, required, timeout };
 
-    // A node without a marker may ignore the scope, and would mix up names and full keys. Only tests
-    // turn the safeguard off.
+    // A node without a marker may ignore the scope, and would mix up names and full keys. Only
+    // tests turn the safeguard off.
     let knows_scopes = !driver.statuses().contains(&MemoryStatus::Unguarded);
     if !knows_scopes || !driver.protections.copy_all_periods() {
         return copier.copy_own(&is_old).await;

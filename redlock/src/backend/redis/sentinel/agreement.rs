@@ -195,7 +195,7 @@ impl Comparison {
             .collect()
     }
 
-    /// The addresses at which this client has found the process of the chosen master.
+    /// The addresses whose claims have the run id of the chosen master.
     fn aliases_of(&self, chosen: &Claim<Endpoint>) -> Vec<Endpoint> {
         let is_same = |claim: &&Claim<Endpoint>| claim.run_id.is_some() && claim.run_id == chosen.run_id;
         self.claims.iter().flatten().filter(is_same).map(|claim| claim.master.clone()).collect()

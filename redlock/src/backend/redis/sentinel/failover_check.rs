@@ -34,8 +34,8 @@ const ALLOW_ACCESS: &str = "if it is running, let every client connect and log i
 pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<Finding> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
 
-    // With the restart guard, the client stops an isolated master by itself. But a single address may
-    // lead to whichever sentinel is on the same side.
+    // With the restart guard, the client stops an isolated master by itself. But a single address
+    // may lead to whichever sentinel is on the same side.
     let needs_limit = locks.quarantine.is_zero() || sentinels.len() == 1;
     let (replies, master) = join(
         query_all(state, master_name, sentinels, true, Wait::ForAll(None)),

@@ -1,5 +1,5 @@
-//! Collects the evidence for [the rule](crate::protocol::safety::failover::succession) that a master
-//! has no successor.
+//! Collects the evidence for [the rule](crate::protocol::safety::failover::succession) that a
+//! master has no successor.
 //!
 //! The regular polls and checks usually keep the proof recent enough. This module asks all
 //! sentinels only for a lock that needs a newer one, or for a master that needs a marker.
@@ -73,7 +73,8 @@ pub(super) async fn ask_on_demand(
 ) -> Endpoint {
     loop {
         state.failover.proof_due.notified().await;
-        if !lacks_evidence(state) {
+        let needed = state.failover.succession().needed;
+        if is_proven(state, needed) && !lacks_marker(state) {
             continue;
         }
 
@@ -81,6 +82,8 @@ pub(super) async fn ask_on_demand(
         match query_all(state, master_name, sentinels, false, wait).await.named_by_majority() {
             Some(master) if master == *current => {}
             Some(successor) => return successor,
+            // Half of the sentinels are enough for a proof.
+            None if is_proven(state, needed) && !lacks_marker(state) => {}
             None => sleep(&*state.env, RETRY_PAUSE).await,
         }
     }
@@ -106,8 +109,13 @@ async fn look_up(state: &NodeState, name: &Endpoint) {
     state.failover.succession().evidence.record_lookup(name, resolved);
 }
 
-fn lacks_evidence(state: &NodeState) -> bool {
-    let succession = state.failover.succession();
-    let evidence = &succession.evidence;
-    !evidence.proves(succession.needed, &state.protections) || !evidence.may_get_marker(&state.protections)
+fn is_proven(state: &NodeState, needed: Instant) -> bool {
+    state.failover.succession().evidence.proves(needed, &state.protections)
+}
+
+/// Whether the master needs a marker, and too few sentinels have named it for that.
+fn lacks_marker(state: &NodeState) -> bool {
+    let is_marked =
+        state.connectivity.now().session().is_some_and(|session| session.marker.marker().is_some());
+    !is_marked && !state.failover.succession().evidence.may_get_marker(&state.protections)
 }

@@ -109,8 +109,8 @@ impl<A: Clone + PartialEq> Succession<A> {
         replicas.map(|replica| replica.address.clone()).collect()
     }
 
-    /// Starts a connection to the master at these `addresses`, which the client has chosen by asking
-    /// its `sentinels` from `chosen_at` on.
+    /// Starts a connection to the master at these `addresses`, which the client has chosen by
+    /// asking its `sentinels` from `chosen_at` on.
     pub(crate) fn follow(&mut self, addresses: Vec<A>, sentinels: usize, chosen_at: Instant) {
         let earlier = self
             .master

@@ -67,17 +67,19 @@ fn slightly_fast_clock_moves_no_other_name() {
 }
 
 #[test]
-fn new_names_follow_the_clock_again_once_the_bound_is_deleted() {
+fn names_follow_the_clock_again_once_the_bound_and_counters_are_deleted() {
     let ensemble = start_unsynced(1);
     let node = with_clock_off_by(&ensemble, 0);
     let follows_clock = |lock| token(&node, lock, 1) < real_env().unwrap().wall_micros();
-    let before = token(&with_clock_off_by(&ensemble, 86_400), "a", 1);
+    token(&with_clock_off_by(&ensemble, 86_400), "a", 1);
     assert!(!follows_clock("b"));
 
     // The key is `#redlock:top`, in Base64.
     ensemble.ask("kv/deleterange", r#"{"key":"I3JlZGxvY2s6dG9w"}"#).unwrap();
-    assert!(follows_clock("c"));
-    assert!(token(&node, "a", 2) > before, "a name keeps its counter");
+    // This is the range from `#redlock:aux:` to `#redlock:aux;`.
+    let counters = r#"{"key":"I3JlZGxvY2s6YXV4Og==","range_end":"I3JlZGxvY2s6YXV4Ow=="}"#;
+    ensemble.ask("kv/deleterange", counters).unwrap();
+    assert!(["a", "b", "c"].into_iter().all(follows_clock));
 }
 
 #[test]

@@ -266,7 +266,8 @@ pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// After finished work, `run` reports a loss only after a fault that removes keys without a quarantine.
+/// After finished work, `run` reports a loss only after a fault that removes keys without a
+/// quarantine.
 pub(super) fn true_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::FoundLost { hold } = event else { return Ok(()) };
     let hold = &scene.holds[*hold];

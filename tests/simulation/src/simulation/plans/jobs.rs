@@ -1,6 +1,6 @@
 //! Clients start one job in turn. Starts are cancelled, writes of the period record are lost or
-//! arrive again, and later only one node remembers it. Then all nodes restart in turn. At the end, a
-//! holder gives its period back after the next one has started.
+//! arrive again, and later only one node remembers it. Then all nodes restart in turn. At the end,
+//! a holder gives its period back after the next one has started.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -216,7 +216,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Whether the old master's client ever has proof for an instant after the successor got its marker.
+/// Whether the old master's client ever has proof for an instant after the successor got its
+/// marker.
 fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> bool {
     // The client starts with nothing, so it may connect at any stage of the failover.
     let mut old = Succession::default();
