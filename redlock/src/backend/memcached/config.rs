@@ -134,7 +134,8 @@ impl MemcachedConfig {
 
     /// Enables or disables the restart guard, which stops a server that may have lost locks from
     /// granting new ones. [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard) sets
-    /// this. Without the guard, no marker is read or written. A sharded node never has the guard.
+    /// this, except on a node that you start yourself. Without the guard, no marker is read or
+    /// written. A sharded node never has the guard.
     #[must_use]
     pub fn restart_guard(self, on: bool) -> Self {
         Self { restart_guard: on, ..self }
