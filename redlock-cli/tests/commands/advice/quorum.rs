@@ -30,7 +30,8 @@ fn change_of_nodes_does_not_lock_the_service_out() {
     let service = client(members).quorum(3);
     drop(service.clone().init_blocking().unwrap());
 
-    let (old, new) = (hidden(&urls[0]), hidden(spare));
+    let old = hidden(&urls[0]);
+    let new = hidden(spare);
     for change in [&["add", &new][..], &["remove", &old], &["replace", &old, &new]] {
         finish(at(members, &[&["nodes"], change, &["--yes"]].concat())).reports("more than a majority");
     }

@@ -156,8 +156,11 @@ pub(crate) fn send_confirmed(
         }
 
         // Request a missing proof now, so that it arrives together with the check.
-        let proof = proof.filter(|_| matches!(reply, Ok(Reply::Granted(_))));
-        let proof = proof.filter(|proof| !succession::prove(&state_for_reply, proof.as_of));
+        let is_granted = matches!(reply, Ok(Reply::Granted(_)));
+        let proof = match proof {
+            Some(needed) if is_granted && !succession::prove(&state_for_reply, needed.as_of) => Some(needed),
+            _ => None,
+        };
 
         let callback = Box::new(move |result: Result<(), Failure>| match result {
             Ok(()) => callback(reply),

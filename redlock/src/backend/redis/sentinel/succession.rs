@@ -74,7 +74,7 @@ pub(super) async fn ask_on_demand(
     loop {
         state.failover.proof_due.notified().await;
         let needed = state.failover.succession().needed;
-        if is_proven(state, needed) && !lacks_marker(state) {
+        if has_enough_evidence(state, needed) {
             continue;
         }
 
@@ -83,7 +83,7 @@ pub(super) async fn ask_on_demand(
             Some(master) if master == *current => {}
             Some(successor) => return successor,
             // Half of the sentinels are enough for a proof.
-            None if is_proven(state, needed) && !lacks_marker(state) => {}
+            None if has_enough_evidence(state, needed) => {}
             None => sleep(&*state.env, RETRY_PAUSE).await,
         }
     }
@@ -109,8 +109,10 @@ async fn look_up(state: &NodeState, name: &Endpoint) {
     state.failover.succession().evidence.record_lookup(name, resolved);
 }
 
-fn is_proven(state: &NodeState, needed: Instant) -> bool {
-    state.failover.succession().evidence.proves(needed, &state.protections)
+/// Whether neither a lock nor a marker is waiting for the sentinels.
+fn has_enough_evidence(state: &NodeState, needed: Instant) -> bool {
+    let is_proven = state.failover.succession().evidence.proves(needed, &state.protections);
+    is_proven && !lacks_marker(state)
 }
 
 /// Whether the master needs a marker, and too few sentinels have named it for that.

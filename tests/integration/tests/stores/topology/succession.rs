@@ -45,7 +45,8 @@ fn replicas_are_enough_while_all_sentinels_are_down() {
 #[test]
 fn replica_that_the_sentinels_list_by_another_address_counts() {
     let group = slow_sentinels();
-    let (master, replica) = (group.server(0), group.server(1));
+    let master = group.server(0);
+    let replica = group.server(1);
     replica.command(&["CONFIG", "SET", "replica-announce-ip", "localhost"]).unwrap();
     master.command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
     eventually("the master lists the name", || {

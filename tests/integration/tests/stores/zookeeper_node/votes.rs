@@ -50,7 +50,8 @@ fn renewed_lock_outlasts_the_session_timeout() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     // Hold the lock for longer than the session's first heartbeat covers.
     let steady = config(&ensemble, "steady").touch_delay(millis(500)).session_timeout(millis(3_600));
-    let (steady, began) = (connected(steady), Instant::now());
+    let steady = connected(steady);
+    let began = Instant::now();
     counter(acquire(&steady, "s", 1, 2_000));
     while Instant::now().saturating_since(began) < millis(6_000) {
         assert!(is_granted(&extend(&steady, "s", 1, 2_000)));

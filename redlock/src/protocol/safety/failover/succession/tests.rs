@@ -222,8 +222,13 @@ fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> 
     // The client starts with nothing, so it may connect at any stage of the failover.
     let mut old = Succession::default();
     let mut new = Succession::default();
-    let (mut offset, mut received, mut acknowledged) = (0, [0; 2], [Some(0); 2]);
-    let (mut promoted, mut marked_at, mut informed, mut replies) = (None, None, Vec::new(), Vec::new());
+    let mut offset = 0;
+    let mut received = [0; 2];
+    let mut acknowledged = [Some(0); 2];
+    let mut promoted = None;
+    let mut marked_at = None;
+    let mut informed = Vec::new();
+    let mut replies = Vec::new();
 
     for (now, &step) in (1..).zip(steps) {
         let named = |sentinel| promoted.filter(|_| informed.contains(&sentinel)).unwrap_or(OLD);
