@@ -184,6 +184,7 @@ impl Args {
         if let Some(delay) = self.takeover_delay {
             builder = self.source.allow_extra_time(builder, delay).takeover_delay(delay);
         }
+        let builder = self.priority.allow(builder);
         let locks = front.unless_interrupted(|| builder.clone().build()).await??;
         warnings::show();
         let margins = self.source.margins(&locks, self.grace)?;

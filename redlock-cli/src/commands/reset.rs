@@ -47,7 +47,7 @@ impl Args {
         let name = LockName::new(self.name.as_bytes()).map_err(|error| CliError::Usage(error.to_string()))?;
         names::warn_if_damaged(&name);
 
-        let locks = self.source.builder()?.build().await?;
+        let locks = self.source.builder()?.unlimited_retries().build().await?;
         let lock = locks.lock(&name).description("redlock reset");
         let lock = if self.wait.is_zero() { lock.retries(0) } else { lock.wait_at_most(self.wait) };
 

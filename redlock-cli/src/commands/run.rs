@@ -85,7 +85,8 @@ pub(crate) struct Args {
     /// How long to wait for the lock and for nodes that are down: 30s, 1m30s; a plain number is
     /// seconds
     ///
-    /// Without this option, redlock waits indefinitely for the lock, but does not wait for nodes.
+    /// It replaces acquireTimeout and acquireMaxRetries of a file. Without any of the three,
+    /// redlock waits indefinitely for the lock. Only this option also waits for nodes.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// Keep others out for at least this long, however early the command ends: 10s, 30s; a plain
@@ -137,7 +138,7 @@ pub(crate) struct Args {
     ///
     /// The time is measured from the start of the command. Its processes get SIGTERM, and SIGKILL
     /// after --stop-timeout, or else after --grace. The lock is released when all its processes
-    /// have ended, even with --close.
+    /// have ended, even with --close. This option replaces the renewLimit of a file.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_time: Option<Duration>,
     #[command(flatten)]
@@ -281,7 +282,11 @@ impl Args {
         let mut builder = self.source.builder()?.holder_pid(front.pid);
         if self.wait_limit().is_some() {
             // The wait for the lock includes the wait for nodes.
-            builder = builder.start_without_quorum();
+            builder = builder.start_without_quorum().unlimited_retries();
+        }
+        if self.max_time.is_some() {
+            // A file's renewLimit must not stop the command earlier.
+            builder = builder.renew_at_most(Duration::MAX);
         }
         if let Some(delay) = self.takeover_delay {
             builder = builder.takeover_delay(delay);

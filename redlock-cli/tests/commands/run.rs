@@ -11,6 +11,7 @@ mod foreground;
 mod hidden;
 #[cfg(target_os = "linux")] // The fixture reads `/proc`, and compares with util-linux.
 mod like_flock;
+mod limits;
 mod loss;
 #[cfg(linux_side)] // systemd and the credentials of a datagram exist only there.
 mod notify;

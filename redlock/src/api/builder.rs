@@ -366,6 +366,13 @@ impl LocksBuilder {
         self
     }
 
+    /// Removes the limit that [`retries`](LocksBuilder::retries) or a file's `acquireMaxRetries`
+    /// has set. A [wait limit](LocksBuilder::wait_at_most) still applies.
+    pub fn unlimited_retries(mut self) -> Self {
+        self.settings.max_retries = None;
+        self
+    }
+
     /// Roughly how often a waiting client polls for the lock: 20 ms by default, at least 1 ms. A
     /// waiter polls if too few nodes can notify it when the lock becomes free ([`Node::watch`]), or
     /// if it has a [retry limit](crate::Lock::retries). Otherwise it retries when it is notified. A

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use redlock::Election;
+use redlock::{Election, LocksBuilder};
 
 use crate::health::Report;
 use crate::log;
@@ -16,8 +16,8 @@ pub(super) struct PriorityArgs {
     ///
     /// The range is 0 to 18446744073709551615. Ties are served in order, and a leader is never
     /// deposed. With the version as the priority, a rollout changes the leader once. This option
-    /// requires the wait queue: with nodes other than Redis or Valkey, with waitQueue = false or
-    /// with acquireMaxRetries, it has no effect and redlock warns.
+    /// requires the wait queue: with nodes other than Redis or Valkey, or with waitQueue = false,
+    /// it has no effect and redlock warns.
     ///
     /// If the command or its check fails, or the leadership is lost, the candidate waits with
     /// priority 0, so that a healthy one gets its turn. If a supervisor restarts redlock, pass
@@ -30,6 +30,11 @@ impl PriorityArgs {
     /// The priority, unless it is the default of 0.
     pub(super) fn get(&self) -> Option<u64> {
         Some(self.priority).filter(|&priority| priority > 0)
+    }
+
+    /// Lifts a file's retry limit, with which a candidate has no place of its own in the queue.
+    pub(super) fn allow(&self, builder: LocksBuilder) -> LocksBuilder {
+        if self.get().is_some() { builder.unlimited_retries() } else { builder }
     }
 
     /// The priority, if the health file shows that an earlier process has failed with it.

@@ -182,7 +182,7 @@ fn priority_without_a_queue_warns_once() {
         finish(configured(&fleet.urls(), setting, &["elect", "--priority", "1", "a", "true"])).exits(0)
     };
     with_setting("waitQueue = false").reports("remove waitQueue = false");
-    with_setting("acquireMaxRetries = 3").reports("remove acquireMaxRetries");
+    assert!(!with_setting("acquireMaxRetries = 3").stderr.contains("no effect"));
     assert!(!with_setting("").stderr.contains("no effect"));
 }
 
