@@ -184,11 +184,12 @@ impl Lock {
 
     /// How many times [`acquire`](Lock::acquire) and [`run`](Lock::run) retry a failed attempt: N
     /// retries make N + 1 attempts. No limit by default. The pauses are short, so prefer
-    /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
+    /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within a second.
     ///
-    /// An acquisition with a retry limit does not wait in the FIFO queue of this process. It makes
-    /// an attempt about every
-    /// [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval).
+    /// An acquisition with a retry limit does not wait in the FIFO queue of this process. Between
+    /// two attempts it pauses for one
+    /// [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval) on average, or
+    /// until the holder's keys expire if that is earlier.
     ///
     /// With at least one retry, the call joins the nodes'
     /// [wait queue](crate::LocksBuilder::wait_queue). Taking the lock when its turn comes in that

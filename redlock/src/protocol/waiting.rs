@@ -8,7 +8,7 @@
 //! | `Writer` | a lock or a permit | Only the head asks, or is handed the lease | Its own, once it is the head | Until its turn |
 //! | `Reader` | a shared lock | Many ask concurrently, but only one after a refusal | Its own, while it asks | Until its turn |
 //! | `Prioritized` | a candidate with a priority | None | Its own, ranked by priority | Until its turn |
-//! | `Retrier` | `retries(n)` | Concurrent rounds share a refusal | One for all retriers of the client | Up to the poll interval, or until its turn |
+//! | `Retrier` | `retries(n)` | Concurrent rounds share a refusal | One for all retriers of the client | About the poll interval, or until its turn |
 //! | `Try` | `try_acquire`, or a limit of zero | Concurrent rounds share a refusal | None | Only after a split vote |
 //!
 //! Without a wait queue there are no tickets or turns. The first three kinds then watch the lock,
@@ -100,6 +100,7 @@
 //! | Polls add load during an outage | `Backoff::pause` | `outage_pauses_double_up_to_a_limit` |
 //! | Rounds are useless while no quorum is connected | `Waiter::sleep_without_quorum` | `waiter_without_a_connected_quorum_seldom_asks_the_last_node` |
 //! | A waiter with a long poll interval sleeps past the lock's expiry | `Backoff::max_pause_behind_holder` | `slow_poller_asks_when_the_keys_expire` |
+//! | Short pauses use up a retry limit too early | `Backoff::pause_before_retry` | `limited_retries_wait_one_interval_each` |
 //! | Polls occupy a node that the holder needs | `Waiter::on_poll` | `polling_standbys_leave_the_spare_node_to_the_holder` |
 //! | Each release wakes all contenders at once | `Waiter::wait_without_turn`, `Waiter::on_notified` | `a_loser_polls_until_it_meets_one_holder_twice` |
 //! | Each call would have to discover those contenders again | `Waiter::expect_rivals` | `a_waiter_that_expects_rivals_polls_first` |

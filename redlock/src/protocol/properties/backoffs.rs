@@ -94,6 +94,16 @@ fn outage_pauses_double_up_to_a_limit() {
 }
 
 #[test]
+fn retry_pauses_centre_on_the_interval_after_any_failure() {
+    let held = RoundFailure::Held { remaining: None };
+    for why in [held, RoundFailure::Queued, RoundFailure::Split, RoundFailure::Unreachable] {
+        let pause = |random| Backoff::new(500 * MS).pause_before_retry(why, random);
+
+        assert_eq!([pause(999_999), pause(499_999_999)], [251 * MS, 750 * MS], "{why:?}");
+    }
+}
+
+#[test]
 fn backoff_saturates_after_many_failures() {
     for (why, longest) in [(RoundFailure::Split, 256), (RoundFailure::Unreachable, 500)] {
         let mut backoff = Backoff::new(20 * MS);

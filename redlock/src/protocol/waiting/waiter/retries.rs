@@ -88,7 +88,7 @@ impl<O: Copy + Eq> Waiter<O> {
         let retry_at = match self.retries.retry_at {
             Some(retry_at) => retry_at,
             None => {
-                let pause = self.backoff.pause(failure, random);
+                let pause = self.backoff.pause_before_retry(failure, random);
                 now.saturating_add(pause)
             }
         };
@@ -141,8 +141,8 @@ impl<O: Copy + Eq> Waiter<O> {
             return pause.max(wanted);
         }
 
-        let per_attempt = self.last_round.saturating_add(self.policy.poll_interval / 2);
-        let attempts = wanted.as_nanos() / per_attempt.as_nanos().max(1);
+        let per_attempt = self.last_round.saturating_add(self.policy.poll_interval);
+        let attempts = wanted.saturating_sub(pause).as_nanos() / per_attempt.as_nanos().max(1);
         let skipped = self.skip_attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
         pause.saturating_add(per_attempt.saturating_mul(skipped))
     }
@@ -155,7 +155,7 @@ impl<O: Copy + Eq> Waiter<O> {
         }
 
         let skipped = self.skip_attempts(u32::try_from(others / MAX_POLLERS).unwrap_or(u32::MAX));
-        (self.policy.poll_interval / 2).saturating_mul(skipped)
+        self.policy.poll_interval.saturating_mul(skipped)
     }
 
     /// Skips up to `wanted` attempts by counting them as made, and returns how many it skipped. The

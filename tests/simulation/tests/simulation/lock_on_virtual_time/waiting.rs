@@ -37,6 +37,22 @@ fn n_retries_are_n_plus_one_attempts() {
 }
 
 #[test]
+fn limited_retries_wait_one_interval_each() {
+    for has_queue in [true, false] {
+        let world = World::new(3);
+        let holder = world.client();
+        let _held = world.acquire(&holder, "a", 30 * SECOND);
+        let client = world.client_with(|it| it.acquire_interval(500 * MS).wait_queue(has_queue));
+
+        let started = world.sim.now();
+        let error = world.within(HOUR, client.locks.lock("a").retries(200).acquire()).unwrap_err();
+
+        let waited = world.since(started);
+        assert!(error.is_busy() && (93 * SECOND..107 * SECOND).contains(&waited), "{waited:?}: {error}");
+    }
+}
+
+#[test]
 fn release_and_expiry_wake_a_slowly_polling_waiter() {
     let world = World::new(5);
     let (holder, waiting) = (world.client(), world.client_with(|it| it.acquire_interval(HOUR)));
