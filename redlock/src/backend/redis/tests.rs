@@ -3,6 +3,7 @@
 
 mod failover;
 mod identity;
+pub(super) mod recorded;
 mod requests;
 mod restarts;
 pub(super) mod server;

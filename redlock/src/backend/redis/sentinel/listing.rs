@@ -116,6 +116,8 @@ fn number(text: Option<&str>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::redis::sentinel::suspects::predecessor_id;
+    use crate::backend::redis::tests::recorded::RECORDINGS;
 
     fn replica(port: u16, acknowledged: Option<u64>, lag: u64) -> ListedReplica<Endpoint> {
         let address = Endpoint { host: "h".to_owned(), port };
@@ -137,6 +139,18 @@ mod tests {
 
             assert_eq!((replica.is_eligible, replica.is_promoted), (is_eligible, is_promoted), "{fields:?}");
             assert_eq!(replica.silence, Duration::from_millis(40));
+        }
+    }
+
+    #[test]
+    fn every_version_lists_its_replica_and_names_its_predecessor() {
+        for recording in RECORDINGS {
+            let master = MasterInfo::parse(&recording.section("master")).unwrap();
+
+            let [replica] = &master.replicas[..] else { panic!("{}: {master:?}", recording.name) };
+            assert!(replica.acknowledged.is_some_and(|offset| offset <= master.offset), "{master:?}");
+            assert!(master.offset < u64::MAX && !master.is_isolated, "{master:?}");
+            assert_eq!(predecessor_id(&recording.section("promoted")), Some(&*master.replication_id));
         }
     }
 

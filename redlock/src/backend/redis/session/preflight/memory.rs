@@ -112,10 +112,12 @@ impl<'a> Memory<'a> {
 impl KeyCounts {
     /// Adds up lines such as `db0:keys=3,expires=1,avg_ttl=9000`. An empty database has no line.
     fn from_info(info: &str) -> Option<Self> {
-        let (_, section) = info.split_once("# Keyspace")?;
+        // Later sections also have lines that begin with `db`, such as `Keysizes` in Redis 8.
+        let (_, rest) = info.split_once("# Keyspace")?;
+        let section = rest.lines().take_while(|line| !line.starts_with('#'));
 
         let mut counts = Self::default();
-        for line in section.lines().filter(|line| line.starts_with("db")) {
+        for line in section.filter(|line| line.starts_with("db")) {
             counts.all = counts.all.saturating_add(count(line, "keys=")?);
             counts.expiring = counts.expiring.saturating_add(count(line, "expires=")?);
         }
@@ -130,6 +132,7 @@ fn count(line: &str, name: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::redis::tests::recorded::RECORDINGS;
 
     /// A server with a limit of 1,000 bytes, and `more` at the end of its INFO.
     fn memory(policy: &str, used: u64, more: &str) -> Memory<'static> {
@@ -143,6 +146,18 @@ mod tests {
 
     fn is_reported_as_full(memory: &Memory<'_>) -> bool {
         memory.finding().and_then(|found| found.about("a:1".into()).error()).is_some()
+    }
+
+    #[test]
+    fn every_version_warns_if_it_can_evict_too_little() {
+        for recording in RECORDINGS {
+            let info = recording.section("cache");
+            let memory = Memory::from_info(&info).unwrap();
+
+            let counts = memory.keys.map(|keys| (keys.all, keys.expiring));
+            assert_eq!(counts, Some((2_002, 1)), "{}", recording.name);
+            assert_eq!(memory.forecast().finding.unwrap().advice(), Some(NO_CACHE_ADVICE));
+        }
     }
 
     #[test]

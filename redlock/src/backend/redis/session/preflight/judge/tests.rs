@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::backend::redis::codec::failure::verbatim;
 use crate::backend::redis::session::preflight::settings::Settings;
+use crate::backend::redis::tests::recorded::RECORDINGS;
 use crate::node::Severity;
 
 /// The INFO of a healthy server, with these lines replaced.
@@ -99,6 +100,21 @@ fn healthy_server_passes() {
         "all commands allowed",
     ];
     assert_eq!(texts, good);
+}
+
+#[test]
+fn every_version_gets_the_same_findings() {
+    let codes = |info| -> Vec<String> {
+        let found = bad(&readings(info), &HERE);
+        assert!(found.iter().all(|finding| finding.severity() != Severity::Unknown), "{found:?}");
+        assert!(has(&found, Code::Eviction) && has(&found, Code::MemoryNearlyFull), "{found:?}");
+        found.iter().map(|finding| finding.code().to_owned()).collect()
+    };
+
+    let expected = codes(RECORDINGS[0].section("cache"));
+    for recording in RECORDINGS {
+        assert_eq!(codes(recording.section("cache")), expected, "{}", recording.name);
+    }
 }
 
 #[test]
