@@ -256,10 +256,13 @@ fn without_script(text: &str) -> &str {
     let text = text.trim_end_matches(" Please use EVAL.");
     let from = reason(text).and_then(|(lead, _)| text.find(lead)).unwrap_or(0);
     let message = text.get(from..).unwrap_or(text);
-    message
-        .split_once(" script: ")
-        .map_or(message, |(message, _)| message)
-        .trim_end_matches(['\r', '\n', '.'])
+
+    // The reason itself can have the same words, as in "ACL failure in script: ...".
+    let message = match message.rsplit_once(" script: ") {
+        Some((message, location)) if location.contains("on @user_script:") => message,
+        _ => message,
+    };
+    message.trim_end_matches(['\r', '\n', '.'])
 }
 
 /// The setting for how many replicas a master needs in order to accept writes. Before Redis 7.0,
@@ -343,6 +346,7 @@ pub(crate) fn refused_by_server(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::redis::tests::recorded::RECORDINGS;
 
     fn io(text: &str, tls: bool) -> Failure {
         of_attempt(&Error::new(ErrorKind::IO, text.to_owned()), tls)
@@ -384,7 +388,54 @@ mod tests {
         ] {
             assert_eq!(without_script(text), full);
         }
-        assert_eq!(without_script("ERR proxy: gone"), "ERR proxy: gone");
+        for text in ["ERR proxy: gone", "ACL failure in script: No permissions to access a key"] {
+            assert_eq!(without_script(text), text);
+        }
+    }
+
+    /// The kind and the cause of a recorded error, and the possible ends of its message.
+    fn expected(error: &str) -> (Option<NodeErrorKind>, Cause, &'static [&'static str]) {
+        use Cause::*;
+        use NodeErrorKind::{Denied, NotReady, ReadOnly, Unsupported, WrongType};
+
+        let (kind, cause, ends): (_, _, &[_]) = match error {
+            "no-password" => (Denied, UnusedPassword, &["is correct?"]),
+            "wrong-password" => (Denied, CannotServe, &["user is disabled"]),
+            "no-login" => (Denied, LoginRequired, &["Authentication required"]),
+            "command-denied" => (Denied, NoPermission, &["'get' command", "or its subcommand"]),
+            "key-denied" => (Denied, NoPermission, &["access a key", "used as arguments"]),
+            "command-denied-in-script" => (Denied, CannotServe, &["'pexpire' command", "or subcommand"]),
+            "key-denied-in-script" => (Denied, CannotServe, &["access a key", "command arguments"]),
+            "no-script" => (NotReady, NoScript, &["No matching script"]),
+            "busy" => (NotReady, CannotServe, &["SHUTDOWN NOSAVE"]),
+            "too-many-clients" => (NotReady, ConnectionLimit, &["clients reached"]),
+            "no-database" => (Unsupported, CannotServe, &["out of range"]),
+            "unknown-command" => (Unsupported, CannotServe, &["'k'", "`k`,"]),
+            "unknown-command-in-script" => (Unsupported, CannotServe, &["from script", "from Lua script"]),
+            "forbidden-in-script" => (Unsupported, CannotServe, &["from script", "from scripts"]),
+            "wrong-type" => (WrongType, CannotServe, &["kind of value"]),
+            "full" => (ReadOnly, CannotServe, &["'maxmemory'"]),
+            "replica" => (ReadOnly, CannotServe, &["read only replica"]),
+            "no-replicas" => (ReadOnly, NoReplicas, &["replicas to write"]),
+            "no-cluster" => return (None, NoCluster, &["support disabled"]),
+            _ => panic!("unknown error: {error}"),
+        };
+        (Some(kind), cause, ends)
+    }
+
+    #[test]
+    fn errors_of_every_version_keep_their_kind_and_reason() {
+        for recording in RECORDINGS {
+            for line in recording.section("errors").lines() {
+                let (error, text) = line.split_once(": ").unwrap();
+                let (kind, cause, ends) = expected(error);
+
+                let shown = without_script(text);
+                assert_eq!((server_error(text), cause_of(text)), (kind, cause), "{}: {line}", recording.name);
+                assert!(ends.iter().any(|end| shown.ends_with(end)), "{}: {shown}", recording.name);
+                assert!(!shown.contains("user_script"), "{}: {shown}", recording.name);
+            }
+        }
     }
 
     /// The exact error replies of Redis 6.2, 7.0 and 8.2 and Valkey 9.1.

@@ -6,6 +6,7 @@
 //! | `master` | `INFO replication` of a master whose only replica is up to date |
 //! | `replica` | The same of that replica |
 //! | `promoted` | The same after `REPLICAOF NO ONE` |
+//! | `errors` | One error in each line, after the name of its cause |
 //!
 //! The fields `os`, `executable` and `listener0` describe the machine, and are left out.
 
