@@ -5,6 +5,7 @@ mod clocks;
 mod connections;
 mod disks;
 mod logins;
+mod members;
 mod memory;
 
 use redlock::testing::servers::RedisServer;

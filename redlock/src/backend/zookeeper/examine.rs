@@ -47,7 +47,10 @@ pub(super) async fn examine(
     // Only read-only clients check every member. A hung member must not delay the startup of a
     // client that takes locks.
     if shared.config.for_reader {
-        examination.absent_members = four_letter_words::absent_members(shared).await;
+        for finding in four_letter_words::absent_members(shared, session.member).await {
+            examination.absent_members.push(finding.text().to_owned());
+            examination.findings.push(finding);
+        }
     }
     Ok(examination)
 }

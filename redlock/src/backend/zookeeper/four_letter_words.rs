@@ -11,8 +11,9 @@ use super::connect::Target;
 use super::state::ZooKeeperState;
 use crate::backend::common::dial::{Dialer, Stream};
 use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
-use crate::node::Cause;
+use crate::node::{Cause, Code, Finding, unreachable_advice};
 
 /// Longer replies are cut off.
 const MAX_REPLY_BYTES: u64 = 64 * 1_024;
@@ -126,24 +127,28 @@ async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String
     }
 }
 
-/// Checks every member, and returns a reason for each one that is not serving.
-pub(super) async fn absent_members(shared: &ZooKeeperState) -> Vec<String> {
-    let reasons = shared.config.members.iter().map(|member| absence(shared, member));
-    join_all(reasons).await.into_iter().flatten().collect()
+/// Returns a finding for each member that is not serving. The member with the index `serving` has
+/// just replied in a session, and is not asked.
+pub(super) async fn absent_members(shared: &ZooKeeperState, serving: usize) -> Vec<Finding> {
+    let others = shared.config.members.iter().enumerate().filter(|&(index, _)| index != serving);
+    let findings = others.map(|(_, member)| absence(shared, member));
+    join_all(findings).await.into_iter().flatten().collect()
 }
 
-/// Explains why a member is not serving. Returns `None` if it is healthy.
-async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<String> {
+/// Explains why a member is not serving, with advice. Returns `None` if it is healthy.
+async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<Finding> {
     // A TLS handshake doubles the number of round trips.
     let timeout = if shared.config.access.tls.is_some() { 2 * TIMEOUT } else { TIMEOUT };
 
-    let problem = match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
-        Some(Ok(text)) if text.contains(NOT_SERVING) => "has not joined the others".to_owned(),
+    let (problem, advice) = match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
+        Some(Ok(text)) if text.contains(NOT_SERVING) => {
+            ("has not joined the others".to_owned(), "check its connection to the other members")
+        }
         Some(Ok(_)) => return None,
-        Some(Err(error)) => format!("does not answer: {error}"),
-        None => format!("does not answer within {timeout:?}"),
+        Some(Err(failure)) => (format!("does not answer: {failure}"), unreachable_advice(failure.cause)),
+        None => (format!("does not answer within {timeout:?}"), unreachable_advice(Cause::Silent)),
     };
-    Some(format!("its member {member} {problem}"))
+    Some(Code::MemberDown.warning(format!("its member {member} {problem}")).with_advice(advice))
 }
 
 /// Whether the member with this index says that it has no leader.
@@ -168,9 +173,9 @@ async fn reports(shared: &ZooKeeperState, server: &Endpoint, words: &str) -> boo
     matches!(reply, Some(Ok(text)) if text.contains(words))
 }
 
-async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
-    let (stream, _) = shared.dialer.open(member).await.map_err(std::io::Error::other)?;
-    exchange(stream, word).await
+async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> Result<String, Failure> {
+    let (stream, _) = shared.dialer.open(member).await?;
+    exchange(stream, word).await.map_err(|error| Failure::of_io(&error))
 }
 
 async fn exchange(stream: Stream, word: &[u8]) -> std::io::Result<String> {
