@@ -64,6 +64,8 @@ mod access;
 #[cfg(feature = "serde")]
 mod deserialize;
 mod document;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+mod due;
 mod duration;
 mod environment;
 #[cfg(feature = "etcd")]

@@ -43,10 +43,23 @@ pub(super) fn text_or_file<'t>(
     let file = PasswordFile::new(folder.join(name));
     if let Err(unusable) = file.read() {
         // The error omits the path, which may be a password under the wrong key.
-        return Err(entry.error(ConfigErrorKind::File, format!("cannot use the file: {}", unusable.reason)));
+        let problem = format!("cannot use the file: {}{}", unusable.reason, rule_for_path(name, folder));
+        return Err(entry.error(ConfigErrorKind::File, problem));
     }
 
     Ok(Some((entry, Password::File(file))))
+}
+
+/// The end of an error about the file `name`. It states the rule for relative paths if that may be
+/// the cause, because due starts them in the working directory.
+pub(super) fn rule_for_path(name: &str, folder: &Path) -> &'static str {
+    let is_in_working_directory = folder.as_os_str().is_empty();
+    if is_in_working_directory || Path::new(name).is_absolute() || folder.join(name).exists() {
+        return "";
+    }
+
+    "; a relative path starts in the folder of the configuration file, not in the working directory, so \
+     write an absolute path"
 }
 
 /// Applies `connectTimeout` to all servers.

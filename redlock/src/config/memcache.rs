@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use super::document::Table;
-use super::{ConfigError, ConfigErrorKind, servers, tls};
+use super::{ConfigError, ConfigErrorKind, due, servers, tls};
 use crate::backend::memcached::{MemcachedConfig, MemcachedConfigError};
 
 /// Reads one server, or several among which the keys are distributed as in due. Relative paths
 /// start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, ConfigError> {
-    let mut config = servers::addresses(table, |texts| MemcachedConfig::sharded(texts), position)?;
+    let parse = |texts: Vec<&str>| MemcachedConfig::sharded(texts.into_iter().map(due::with_host));
+    let mut config = servers::addresses(table, parse, position)?;
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;

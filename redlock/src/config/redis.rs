@@ -5,14 +5,11 @@ pub(super) mod nodes;
 use std::path::Path;
 
 use super::document::{Entry, Table};
-use super::{ConfigError, ConfigErrorKind, access, tls, unused};
+use super::{ConfigError, ConfigErrorKind, access, due, tls, unused};
 use crate::api::builder::NodeConfig;
 use crate::backend::common::login::Login;
 use crate::backend::common::typos;
 use crate::backend::redis::{RedisConfig, RedisConfigError};
-
-/// The default host of due.
-const DUE_HOST: &str = "127.0.0.1";
 
 /// Reads the nodes of `[lock.redlock]`. Relative paths start in `folder`.
 pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {
@@ -43,7 +40,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
             )),
         };
     };
-    let texts = entry.list()?;
+    let texts: Vec<_> = entry.list()?.into_iter().map(|(text, line)| (due::with_host(&text), line)).collect();
     let addresses = addresses(&entry, &texts)?;
     let seeds = texts.iter().map(|(text, _)| text.as_str());
 
@@ -137,7 +134,7 @@ fn parse_address(text: &str) -> Result<RedisConfig, String> {
 
 /// Reads the settings that apply to every Redis in a table. The address is the default of due.
 fn read_common(table: &Table<'_>, folder: &Path) -> Result<RedisConfig, ConfigError> {
-    let mut common = RedisConfig::new(DUE_HOST);
+    let mut common = RedisConfig::new(due::HOST);
     if let Some(entry) = table.get("prefix") {
         common = common.prefix(entry.text()?);
         common.validate().map_err(|problem| entry.invalid(problem.to_string()))?;

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::access::rule_for_path;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::common::tls_files::TlsFiles;
@@ -53,7 +54,8 @@ fn readable((entry, name): (Entry<'_>, &str), folder: &Path) -> Result<PathBuf, 
     }
     let path = folder.join(name);
     ensure_readable(&path).map_err(|error| {
-        entry.error(ConfigErrorKind::File, format!("cannot read {}: {error}", describe(name, folder)))
+        let rule = rule_for_path(name, folder);
+        entry.error(ConfigErrorKind::File, format!("cannot read {}: {error}{rule}", describe(name, folder)))
     })?;
     Ok(path)
 }

@@ -248,6 +248,40 @@ fn tls_paths_are_relative_to_the_file() {
 }
 
 #[test]
+fn missing_file_names_the_rule_for_relative_paths() {
+    const RULE: &str = "a relative path starts in the folder of the configuration file";
+    let root = tempfile::tempdir().unwrap();
+    let load = |key: &str, path: &Path| {
+        let text = with_prefix(&format!("[lock.redis]\n{key} = {path:?}"));
+        Config::from_toml_str(&text, &root.path().join("etc/etc.toml")).map_err(|error| error.to_string())
+    };
+    std::fs::write(root.path().join("a.pem"), "pem").unwrap();
+
+    for key in ["caFile", "passwordFile"] {
+        assert!(load(key, Path::new("./a.pem")).unwrap_err().contains(RULE), "{key}");
+        load(key, &root.path().join("a.pem")).unwrap();
+        assert!(!load(key, &root.path().join("b.pem")).unwrap_err().contains(RULE), "{key}");
+    }
+}
+
+#[test]
+fn empty_host_is_this_machine_only_in_the_tables_of_due() {
+    for table in [
+        "[lock.redis]\naddrs = ['HOST:7']",
+        "[lock.redis]\naddrs = ['HOST:7', 'b:7']",
+        "[lock.redis]\nmasterName = 'm'\naddrs = ['HOST:7', 'HOST:8', 'HOST:9']",
+        #[cfg(feature = "memcached")]
+        "[lock.memcache]\naddrs = ['HOST:7']",
+    ] {
+        let with_host = |host| load_with_prefix(&table.replace("HOST", host)).unwrap();
+        assert_eq!(with_host(""), with_host("127.0.0.1"), "{table}");
+    }
+
+    assert!(load("[lock.redlock]\nnodes = [':7']").is_err());
+    assert!(Config::from_nodes(":7", "--nodes").is_err());
+}
+
+#[test]
 fn tls_files_of_the_table_make_bare_addresses_speak_tls() {
     let folder = tempfile::tempdir().unwrap();
     let ca: PathBuf = folder.path().join("ca.pem");

@@ -259,7 +259,7 @@ fn an_address_that_does_not_parse_is_refused() {
     for (addrs, problem) in [
         ("[]", "there are no addresses; expected one, such as [\"127.0.0.1:6379\"]"),
         ("['']", ADDRESS),
-        ("[':6379']", ADDRESS),
+        ("[':']", ADDRESS),
         ("['::1']", ADDRESS),
         ("['a:x']", ADDRESS),
         ("['a:0']", ADDRESS),
