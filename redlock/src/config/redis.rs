@@ -117,7 +117,7 @@ fn addresses(entry: &Entry<'_>, texts: &[(String, Option<usize>)]) -> Result<Vec
 
 /// Reads `host:port`. For other known formats, the error says where they belong.
 fn parse_address(text: &str) -> Result<RedisConfig, String> {
-    RedisConfig::refuse_sentinel_format(text).map_err(|error| error.to_string())?;
+    RedisConfig::refuse_foreign_topology(text).map_err(|error| error.to_string())?;
     RedisConfig::refuse_foreign_format(text)
         .map_err(|error| format!("{error} in nodes of [lock.redlock]"))?;
     if text.contains("://") {

@@ -80,6 +80,9 @@ fn sentinel_notations_lead_to_master_name() {
         "redis://a:26379,b:26379?sentinelMasterId=mymaster",
         "a:26379,b:26379,serviceName=mymaster,password=hunter2",
         "sentinel:mymaster@a:26379,b:26379",
+        "redis:?host[a:26379]&host[b:26379]&redis_sentinel=mymaster",
+        "redis:hunter2@?host[a:26379]&host[b:26379]&sentinel_master=mymaster",
+        "rediss://hunter2@a:26379?redis_sentinel=mymaster",
     ] {
         let addrs = load(&format!("[lock.redis]\naddrs = [{text:?}]")).unwrap_err().to_string();
         assert_advice(&[&errors(text)[..], &[addrs]].concat(), "masterName = \"NAME\" in [lock.redis]");
@@ -87,4 +90,29 @@ fn sentinel_notations_lead_to_master_name() {
     for list in ["sentinel:6379", "sentinel-1,redis://u:p@b", "redis://:a&sentinel=b@sentinel"] {
         Config::from_nodes(list, "--nodes").unwrap();
     }
+}
+
+#[test]
+fn hosts_of_symfony_lead_to_a_quorum_or_a_cluster() {
+    for text in ["redis:?host[a:1]&host[b:1]", "redis://hunter2@?host[a:1]&host[b:1]&redis_cluster=1"] {
+        assert_advice(&errors(text), "one URL for each host, as separate nodes");
+        assert_advice(&errors(text), "For a Redis Cluster, write their addresses as addrs");
+    }
+}
+
+#[test]
+fn advice_for_a_connection_string_keeps_every_server() {
+    let text = "a:1, b:2,c,password=hunter2,abortConnect=false";
+    let urls = "redis://:PASSWORD@a:1,redis://:PASSWORD@b:2,redis://:PASSWORD@c:6379";
+
+    let addrs = load(&format!("[lock.redis]\naddrs = [{text:?}]")).unwrap_err().to_string();
+    assert_advice(&[&errors(text)[..], &[addrs]].concat(), &format!("write {urls} as separate nodes"));
+
+    assert_eq!(Config::from_nodes(urls, "--nodes").unwrap().nodes.len(), 3);
+    load_with_prefix("[lock.redis]\naddrs = ['a:1', 'b:2', 'c']\nrestartGuard = false").unwrap();
+}
+
+#[test]
+fn server_after_a_password_is_counted_but_not_shown() {
+    assert_advice(&errors("a:1,password=x,hunter2:7"), "redis://:PASSWORD@a:1,redis://:PASSWORD@HOST:6379 ");
 }

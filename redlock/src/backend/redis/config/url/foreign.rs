@@ -11,22 +11,39 @@ use crate::backend::redis::config::{RedisConfig, RedisConfigError};
 /// The default port of a connection string with `ssl=true`.
 const AZURE_TLS_PORT: u16 = 6380;
 
+/// The end of the advice for a list of servers, which does not show how they belong together.
+const OTHER_TOPOLOGIES: &str = "as separate nodes if the servers are independent masters. For a Redis \
+    Cluster, write their addresses as addrs in [lock.redis], with restartGuard = false. For a master with \
+    replicas, write its sentinels there, with masterName";
+
 impl RedisConfig {
-    /// Fails if the text uses a URL-like notation for Redis Sentinel, which this library does not
-    /// accept.
-    pub(crate) fn refuse_sentinel_format(text: &str) -> Result<(), RedisConfigError> {
-        if !names_sentinels(text) {
-            return Ok(());
+    /// Fails if the text names sentinels or several servers in the notation of another client.
+    pub(crate) fn refuse_foreign_topology(text: &str) -> Result<(), RedisConfigError> {
+        if names_sentinels(text) {
+            let url = "addrs = [\"HOST:26379\", ...] and masterName = \"NAME\" in [lock.redis] of a configuration \
+                       file, or call RedisConfig::sentinel";
+            let format = "a notation for Redis Sentinel";
+            return Err(RedisConfigError::ForeignFormat { format, url: url.to_owned() });
         }
-        let url = "addrs = [\"HOST:26379\", ...] and masterName = \"NAME\" in [lock.redis] of a configuration file, or \
-                   call RedisConfig::sentinel";
-        Err(RedisConfigError::ForeignFormat { format: "a notation for Redis Sentinel", url: url.to_owned() })
+
+        if options(text).iter().any(|option| option.starts_with("host[")) {
+            let url = format!("one URL for each host, {OTHER_TOPOLOGIES}");
+            return Err(RedisConfigError::ForeignFormat { format: "Symfony's list of hosts", url });
+        }
+
+        let urls: Vec<String> = connection_string(text).iter().map(Suggestion::to_string).collect();
+        if urls.len() > 1 {
+            let url = format!("{} {OTHER_TOPOLOGIES}", urls.join(","));
+            let format = "a .NET connection string with several servers";
+            return Err(RedisConfigError::ForeignFormat { format, url });
+        }
+        Ok(())
     }
 
     /// Fails if the text is a `redis-cli` command, a connection string or a notation for Sentinel.
     /// The error never includes the password.
     pub(crate) fn refuse_foreign_format(text: &str) -> Result<(), RedisConfigError> {
-        Self::refuse_sentinel_format(text)?;
+        Self::refuse_foreign_topology(text)?;
 
         if let Some(url) = command_line(text) {
             return Err(RedisConfigError::ForeignFormat {
@@ -34,7 +51,7 @@ impl RedisConfig {
                 url: url.to_string(),
             });
         }
-        if let Some(url) = connection_string(text) {
+        if let Some(url) = connection_string(text).first() {
             return Err(RedisConfigError::ForeignFormat {
                 format: "an Azure or .NET connection string",
                 url: url.to_string(),
@@ -52,20 +69,22 @@ fn names_sentinels(text: &str) -> bool {
         Some((scheme, _)) => !scheme.contains([',', ' ', '\n', ':']) && scheme.contains("sentinel"),
         None => text.starts_with("sentinel:") && text.contains('@'),
     };
-    if has_scheme {
-        return true;
-    }
 
+    has_scheme || options(&text).iter().any(|option| is_sentinel_option(option))
+}
+
+/// The options of a URL or a connection string.
+fn options(text: &str) -> Vec<&str> {
     // Skip the login, because a password could look like an option.
-    let after_login = if text.contains("://") { text.rsplit('@').next().unwrap_or_default() } else { &text };
-    after_login.split(['?', '&', ',']).skip(1).any(is_sentinel_option)
+    let after_login = if text.contains("://") { text.rsplit('@').next().unwrap_or_default() } else { text };
+    after_login.split(['?', '&', ',']).skip(1).collect()
 }
 
 fn is_sentinel_option(option: &str) -> bool {
     let Some((key, _)) = option.split_once('=') else { return false };
 
     let key = key.trim().replace(['_', '-'], "");
-    matches!(&*key, "mastername" | "servicename") || key.starts_with("sentinel")
+    matches!(&*key, "mastername" | "servicename" | "redissentinel") || key.starts_with("sentinel")
 }
 
 /// The parts of the suggested URL. A part that does not parse is shown as a placeholder.
@@ -79,30 +98,51 @@ struct Suggestion {
     db: Option<u32>,
 }
 
-/// Parses `host:port,password=...,ssl=True`, the format of StackExchange.Redis.
-fn connection_string(text: &str) -> Option<Suggestion> {
+/// Parses `host:port,...,password=...,ssl=True`, the format of StackExchange.Redis. Returns a URL
+/// for each server, or none for any other format.
+fn connection_string(text: &str) -> Vec<Suggestion> {
     let text = text.trim().trim_matches(['"', '\'']);
-    let address = text.split(',').next()?;
-    if address.contains("://") {
-        return None;
+    if text.split(',').next().is_some_and(|address| address.contains("://")) {
+        return Vec::new();
     }
 
     // Without a typical option, the text may be a plain list of addresses.
     let typical = ["password", "ssl", "abortConnect", "defaultDatabase"];
     if typical.iter().all(|name| string_option(text, name).is_none()) {
-        return None;
+        return Vec::new();
     }
 
     let tls = string_option(text, "ssl").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let port = if tls { AZURE_TLS_PORT } else { RedisConfig::DEFAULT_PORT };
-    Some(Suggestion {
+    let suggest = |endpoint| Suggestion {
         tls,
         user: string_option(text, "user").unwrap_or_default().to_owned(),
         has_password: string_option(text, "password").is_some(),
-        endpoint: Endpoint::parse(address.trim(), port).ok(),
+        endpoint,
         socket: None,
         db: string_option(text, "defaultDatabase").and_then(|db| db.parse().ok()),
-    })
+    };
+    string_endpoints(text, port).into_iter().map(suggest).collect()
+}
+
+/// The servers of a connection string, of which there is at least one. `None` stands for an address
+/// that must not be shown.
+fn string_endpoints(text: &str, port: u16) -> Vec<Option<Endpoint>> {
+    let mut endpoints = Vec::new();
+    let mut follows_option = false;
+
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        if part.contains('=') {
+            follows_option = true;
+        } else if !follows_option {
+            endpoints.push(Endpoint::parse(part, port).ok());
+        } else if part.contains(':') {
+            // It may also be the rest of a password with a comma.
+            endpoints.push(None);
+        }
+    }
+
+    if endpoints.is_empty() { vec![None] } else { endpoints }
 }
 
 /// The value of an option in a connection string.
