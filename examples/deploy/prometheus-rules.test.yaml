@@ -383,3 +383,23 @@ tests:
       - {series: 'redlock_acquire_seconds_count{job="a", instance="4", lock="l", outcome="acquired"}', values: '_x44 1x56'}
     promql_expr_test:
       - {expr: 'max_over_time(ALERTS{alertstate="firing"}[24m])', eval_time: 24m, exp_samples: []}
+
+  - name: a job is overdue if no machine has had a success for 26 hours
+    interval: 5m
+    input_series:
+      - {series: 'redlock_job_last_success_timestamp_seconds{job="a", instance="1", lock="stopped"}', values: '60x360'}
+      # Machines take turns, and the second one has gone since its success.
+      - {series: 'redlock_job_last_success_timestamp_seconds{job="a", instance="1", lock="shared"}', values: '60x360'}
+      - {series: 'redlock_job_last_success_timestamp_seconds{job="a", instance="2", lock="shared"}', values: '0x287 86400 stale'}
+      - {series: 'redlock_job_last_success_timestamp_seconds{job="a", instance="1", lock="repaired"}', values: '60x335 100800x24'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 26h, exp_samples: []}
+      - expr: 'group by (alertname, lock) (ALERTS{alertstate="firing"})'
+        eval_time: 27h
+        exp_samples:
+          - {labels: '{alertname="RedlockJobOverdue", lock="stopped"}', value: 1}
+          - {labels: '{alertname="RedlockJobOverdue", lock="repaired"}', value: 1}
+      - expr: 'group by (alertname, lock) (ALERTS{alertstate="firing"})'
+        eval_time: 29h
+        exp_samples:
+          - {labels: '{alertname="RedlockJobOverdue", lock="stopped"}', value: 1}

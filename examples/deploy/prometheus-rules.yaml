@@ -271,3 +271,17 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Campaigns for {{ $labels.election }} fail ({{ $labels.reason }})"
+
+  - name: redlock-jobs
+    rules:
+      - alert: RedlockJobOverdue
+        # 26 hours suit a daily job, also on a day of 25 hours. For another schedule, copy the rule
+        # with its own hours, and select the jobs by their label `lock`. Leave out a service that
+        # stays under `redlock run`. The range keeps the success of a machine that has gone since.
+        expr: >-
+          time() - max by (job, lock) (max_over_time(redlock_job_last_success_timestamp_seconds[26h])) > 26 * 3600
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The job {{ $labels.lock }} has not succeeded for too long"
+          description: "redlock_job_exit_code shows how its latest run on each machine has ended."

@@ -17,6 +17,9 @@ use crate::log;
 use crate::output;
 use crate::terminal;
 
+/// Any failure without a code of its own.
+pub(crate) const FAILURE: u8 = 1;
+
 // The codes are those of sysexits.h, which names them EX_USAGE, EX_UNAVAILABLE, EX_TEMPFAIL and
 // EX_CONFIG.
 /// The command line is wrong.
@@ -81,7 +84,7 @@ pub(crate) enum CliError {
     /// Any other failure.
     Other(String),
     /// The user has ended the command, and needs no message.
-    Interrupted(ExitCode),
+    Interrupted(u8),
 }
 
 impl From<io::Error> for CliError {
@@ -162,13 +165,13 @@ impl CliError {
         }
     }
 
-    pub(crate) fn exit_code(&self) -> ExitCode {
+    pub(crate) fn code(&self) -> u8 {
         match self {
-            Self::Unavailable(_) => UNAVAILABLE.into(),
-            Self::Misconfigured(_) => CONFIGURATION.into(),
-            Self::Usage(_) => USAGE.into(),
-            Self::Internal(_) => TRY_LATER.into(),
-            Self::Other(_) => ExitCode::FAILURE,
+            Self::Unavailable(_) => UNAVAILABLE,
+            Self::Misconfigured(_) => CONFIGURATION,
+            Self::Usage(_) => USAGE,
+            Self::Internal(_) => TRY_LATER,
+            Self::Other(_) => FAILURE,
             Self::Interrupted(code) => *code,
         }
     }
@@ -178,7 +181,7 @@ impl CliError {
         if !matches!(self, Self::Interrupted(_)) {
             log::message(Level::ERROR, self.message());
         }
-        self.exit_code()
+        self.code().into()
     }
 }
 

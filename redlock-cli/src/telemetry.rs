@@ -1,6 +1,8 @@
 //! Metrics and logs of commands that run under a lock.
 
 #[cfg(feature = "metrics")]
+pub(crate) mod job_result;
+#[cfg(feature = "metrics")]
 mod metrics_file;
 pub(crate) mod warnings;
 
@@ -33,7 +35,8 @@ pub(crate) struct TelemetryArgs {
     ///
     /// Counters persist across runs. Each name needs its own file, and its metrics have the label
     /// lock="NAME". The alerts in examples/deploy use these metrics. The file is world-readable. A
-    /// full disk causes only a warning.
+    /// full disk causes only a warning. `redlock run` adds its exit code and the time of its last
+    /// success, unless the command is skipped.
     #[arg(long, value_name = "FILE", hide = !cfg!(feature = "metrics"))]
     metrics_file: Option<PathBuf>,
     /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts

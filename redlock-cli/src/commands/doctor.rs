@@ -210,7 +210,7 @@ impl Args {
         }
 
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
-            return Ok(error.exit_code());
+            return Ok(error.code().into());
         }
         Ok(match diagnosis {
             Diagnosis::Good => ExitCode::SUCCESS,

@@ -205,7 +205,8 @@ pub(crate) fn run_keeper(args: &Args) -> ExitCode {
     exit::block_on_supervising(async {
         let mut front = FrontLink::connect(&args.signals, Workload::Job)?;
         let name = args.lock_name()?;
-        args.telemetry.observe(&name, args.verbose, args.run_locked(&name, &mut front)).await
+        let work = async { args.run_locked(&name, &mut front).await.inspect_err(counters::record_error) };
+        args.telemetry.observe(&name, args.verbose, work).await
     })
 }
 
@@ -223,7 +224,8 @@ impl Args {
             Ok(Ok(Some(guard))) => match self.run_command(&locks, guard, margins, front).await {
                 Ok((code, release)) => {
                     released = release;
-                    Ok(code)
+                    counters::record_exit(code);
+                    Ok(code.into())
                 }
                 Err(error) => Err(error),
             },
@@ -400,13 +402,13 @@ impl Args {
         guard: LockGuard,
         margins: Margins,
         front: &mut FrontLink,
-    ) -> Result<(ExitCode, Result<(), ReleaseError>), CliError> {
+    ) -> Result<(u8, Result<(), ReleaseError>), CliError> {
         let outcome = self.run_job(locks, &guard, margins, front).await;
         self.retry.give_back_if_failed(&guard, &outcome, front, self.verbose).await;
         let outcome = outcome?;
 
         if outcome.has_survivors {
-            return Ok((self.let_expire(guard, &outcome, front).into(), Ok(())));
+            return Ok((self.let_expire(guard, &outcome, front), Ok(())));
         }
         if outcome.was_cut_short {
             guard.mark_cut_short();
@@ -438,7 +440,7 @@ impl Args {
             (EndReason::LockLost(_), _) => exit::TRY_LATER,
             (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code,
         };
-        Ok((code.into(), released))
+        Ok((code, released))
     }
 
     /// Leaves the keys on the nodes, because processes of the command are still running. Returns

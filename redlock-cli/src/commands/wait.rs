@@ -211,5 +211,5 @@ async fn interrupted_by(kind: SignalKind) -> CliError {
     let Ok(mut signals) = signal(kind) else { return std::future::pending().await };
 
     signals.recv().await;
-    CliError::Interrupted(exit::signal_code(kind.as_raw_value()).into())
+    CliError::Interrupted(exit::signal_code(kind.as_raw_value()))
 }

@@ -13,6 +13,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redlock::LockName;
 use rustix::fs::{FlockOperation, flock};
 
+use super::job_result;
 use crate::atomic_file;
 
 /// Upper bounds in seconds, as in docs/monitoring.md.
@@ -51,7 +52,7 @@ impl MetricsFile {
         self.add(true)
     }
 
-    /// Leaves the gauges out: they describe a running process.
+    /// Leaves out the gauges that describe a running process.
     pub(super) fn write_last(&mut self) -> io::Result<()> {
         self.add(false)
     }
@@ -147,10 +148,14 @@ impl Families {
     }
 
     /// Adds what was counted between `before` and `now`. Gauges are replaced by those of `now`, or
-    /// left out.
+    /// left out. The result of a job stays until there is a new one.
     fn with(mut self, now: &Self, before: &Self, with_gauges: bool) -> Self {
-        self.0.retain(|_, family| family.kind != "gauge");
+        self.0.retain(|name, family| family.kind != "gauge" || job_result::includes(name));
         for (name, counted) in &now.0 {
+            if job_result::includes(name) {
+                self.set_result(name, counted);
+                continue;
+            }
             if counted.kind == "gauge" {
                 if with_gauges {
                     self.0.insert(name.clone(), counted.clone());
@@ -175,6 +180,17 @@ impl Families {
             }
         }
         self
+    }
+
+    fn set_result(&mut self, name: &str, result: &Family) {
+        let family = self.0.entry(name.to_owned()).or_insert_with(|| result.clone());
+        for (series, value) in &result.samples {
+            match family.samples.iter_mut().find(|(known, _)| known == series) {
+                Some((_, stored)) if job_result::replaces(name, *value) => *stored = *value,
+                Some(_) => {}
+                None => family.samples.push((series.clone(), *value)),
+            }
+        }
     }
 
     fn value(&self, name: &str, series: &str) -> f64 {

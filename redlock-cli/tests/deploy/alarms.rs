@@ -12,10 +12,12 @@ use crate::page;
 use crate::servers::Nodes;
 use crate::support::{Process, command, deploy, eventually, finish, read};
 
-/// The metric that only the files of the command have.
 const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
+/// The metrics that only the files of the command have.
+const OF_FILES: [&str; 3] =
+    [TIMESTAMP, "redlock_job_exit_code", "redlock_job_last_success_timestamp_seconds"];
 
-/// The metrics of the table, and [`TIMESTAMP`]. Each has its labels with their values.
+/// The metrics of the table, and [`OF_FILES`]. Each has its labels with their values.
 fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
     let rows = page::table("monitoring.md", "| metric |").into_iter().map(|row| {
         let mut labels: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -29,7 +31,7 @@ fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
         }
         (row[0].clone(), labels)
     });
-    rows.chain([(TIMESTAMP.to_owned(), BTreeMap::new())]).collect()
+    rows.chain(OF_FILES.map(|name| (name.to_owned(), BTreeMap::new()))).collect()
 }
 
 /// The metrics in an expression, each with the text in braces after it.
@@ -120,7 +122,7 @@ pub(crate) fn rules_pass_their_tests_with_promtool() {
     }
 }
 
-/// The series that a real leader reports, with their values.
+/// The series that a real leader and a real job report, with their values.
 fn real_series() -> Vec<(String, f64)> {
     let nodes = Nodes::start();
     let file = nodes.folder().join("reports.prom");
@@ -131,6 +133,11 @@ fn real_series() -> Vec<(String, f64)> {
         text = fs::read_to_string(&file).unwrap_or_default();
         text.lines().any(|line| line.starts_with("redlock_election_leading") && line.ends_with(" 1"))
     });
+
+    let file = nodes.folder().join("nightly.prom");
+    finish(nodes.redlock("run --metrics-file").arg(&file).args(["nightly", "true"])).exits(0);
+    text.extend(read(&file).split_inclusive('\n').filter(|line| line.starts_with("redlock_job_")));
+
     let samples =
         text.lines().filter(|line| line.starts_with("redlock_")).filter_map(|line| line.rsplit_once(' '));
     let scraped = |series: &str| series.replacen('{', r#"{job="reports",instance="web-1","#, 1);

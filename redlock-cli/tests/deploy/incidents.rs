@@ -51,6 +51,9 @@ incidents! {
     commands::first_run_finds_no_nodes => [RedlockUnavailable],
     commands::first_run_loses_its_lock => [RedlockLockLost],
     commands::job_runs_every_minute_of_an_outage => [RedlockUnavailable],
+    commands::job_fails_after_a_day => [RedlockJobOverdue],
+    commands::job_has_never_succeeded => [RedlockJobOverdue],
+    commands::job_fails_on_one_machine => [],
     elections::leader_resigns => [],
     elections::outage_stops_the_leader => [
         RedlockLeadershipLost, RedlockNoLeader, RedlockCampaignsFail, RedlockUnavailable, RedlockNoQuorum, RedlockNodeDown

@@ -1,7 +1,6 @@
 //! The keeper's connection to the front.
 
 use std::pin::pin;
-use std::process::ExitCode;
 use std::time::Duration;
 use std::{env, io};
 
@@ -131,11 +130,11 @@ impl FrontLink {
     /// wait. Other signals are ignored here, so that a standby keeps its place in the queue.
     async fn wait_as_standby(&mut self, wanted: Meaning) -> Result<(), CliError> {
         loop {
-            let message = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
+            let message = self.next().await.ok_or(CliError::Interrupted(exit::FAILURE))?;
             let ToKeeper::Signal(received) = message else { continue };
             match self.meaning(received, None) {
                 Meaning::Stop | Meaning::Fatal => {
-                    return Err(CliError::Interrupted(exit::signal_code(received.signal.as_raw()).into()));
+                    return Err(CliError::Interrupted(exit::signal_code(received.signal.as_raw())));
                 }
                 meaning if meaning == wanted => return Ok(()),
                 _ => {}

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::processes::hold;
@@ -30,12 +31,14 @@ fn metrics_of_all_runs_add_up_in_one_file() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is missing: {text}");
     }
-    assert!(text.contains("redlock_acquire_wait_seconds_bucket{") && !text.contains(" gauge"), "{text}");
+    assert!(text.contains("redlock_acquire_wait_seconds_bucket{"), "{text}");
+    let mut gauges = text.lines().filter(|line| line.ends_with(" gauge"));
+    assert!(gauges.all(|line| line.starts_with("# TYPE redlock_job_")), "{text}");
 
     let mut running = Process::start(run(&["-c", "echo held; exec sleep 1000"]));
     assert_eq!(running.line(), "held");
     eventually("the gauges of a running command are there", || {
-        fs::read_to_string(&file).unwrap().contains(" gauge\n")
+        fs::read_to_string(&file).unwrap().contains("redlock_file_timestamp_seconds gauge\n")
     });
     let timestamp = || {
         let (text, series) =
@@ -137,4 +140,67 @@ fn run_without_nodes_counts_as_unavailable() {
     let text = fs::read_to_string(file).unwrap();
     assert!(text.contains("redlock_acquire_seconds_count{lock=\"a\",outcome=\"unavailable\"} 1\n"), "{text}");
     assert!(!text.contains("# HELP redlock_acquire_seconds \n"), "{text}");
+}
+
+/// The exit code and the time of the last success in the file `a.prom`.
+fn job_result(sandbox: &Sandbox) -> [Option<f64>; 2] {
+    let text = fs::read_to_string(sandbox.path("a.prom")).unwrap();
+    ["exit_code", "last_success_timestamp_seconds"].map(|name| {
+        let series = format!("redlock_job_{name}{{lock=\"a\"}} ");
+        text.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok())
+    })
+}
+
+#[test]
+fn failure_sets_the_exit_code_and_keeps_the_last_success() {
+    let sandbox = Sandbox::new();
+    let run = |words: &[&str]| finish(sandbox.run(&[&["--metrics-file", "a.prom"], words].concat()));
+
+    run(&["a", "-c", "exit 3"]).exits(3);
+    assert_eq!(job_result(&sandbox), [Some(3.0), Some(0.0)]);
+
+    let before = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+    run(&["a", "true"]).exits(0);
+    let [code, succeeded] = job_result(&sandbox);
+    assert!(code == Some(0.0) && succeeded >= Some(before), "{code:?}, {succeeded:?}");
+
+    for (words, code) in [
+        (&["a", "false"][..], 1),
+        (&["a", "./missing"], 127),
+        (&["--max-time", "0.1", "a", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"], 124),
+        (&["--takeover-delay", "1h", "a", "true"], 78),
+    ] {
+        run(words).exits(code);
+        assert_eq!(job_result(&sandbox), [Some(code.into()), succeeded], "{words:?}");
+    }
+
+    run(&["a", "true"]).exits(0);
+    assert!(job_result(&sandbox)[1] > succeeded);
+}
+
+#[test]
+fn skipped_run_leaves_the_result_as_it_is() {
+    let sandbox = Sandbox::new();
+    let job = |words: &[&str]| sandbox.run(&[&["--metrics-file", "a.prom", "-E", "0"], words].concat());
+
+    let mut holder = hold(&sandbox);
+    finish(job(&["-n", "a", "true"])).exits(0);
+    assert_eq!(job_result(&sandbox), [None, None]);
+    holder.close_stdin();
+    holder.finish().exits(0);
+
+    finish(job(&["a", "true"])).exits(0);
+    finish(job(&["--once-per", "1h", "a", "false"])).exits(1);
+    let failed = job_result(&sandbox);
+
+    finish(job(&["--once-per", "1h", "a", "true"])).exits(0);
+    assert_eq!(job_result(&sandbox), failed, "it was not due");
+
+    let _holder = hold(&sandbox);
+    let waiter = Process::start(job(&["-v", "a", "true"]));
+    waiter.wait_for_stderr("waits: ");
+    assert_eq!(job_result(&sandbox), failed, "it waits");
+    waiter.signal(Signal::TERM);
+    waiter.finish().exits(143);
+    assert_eq!(job_result(&sandbox), failed, "its wait was interrupted");
 }

@@ -136,3 +136,36 @@ pub(super) fn job_runs_every_minute_of_an_outage(prometheus: &mut Prometheus) {
         prometheus.scrape_for(1);
     }
 }
+
+pub(super) fn job_fails_after_a_day(prometheus: &mut Prometheus) {
+    let fleet = initialised_server();
+    finish(monitored(prometheus, &fleet, "run", "a.prom").arg("true")).exits(0);
+    prometheus.set_clock_ahead(26);
+    prometheus.scrape_healthy();
+
+    let file = fleet.server(0).directory().join("a.prom");
+    let mut job = command(REDLOCK);
+    job.env("REDLOCK_NODES", fleet.urls().join(",")).args(["run", "--metrics-file"]).arg(file);
+    finish(job.args(["reports", "false"])).exits(1);
+    prometheus.scrape_for(20);
+}
+
+pub(super) fn job_has_never_succeeded(prometheus: &mut Prometheus) {
+    let fleet = initialised_server();
+    let mut job = monitored(prometheus, &fleet, "run", "a.prom");
+    prometheus.set_clock_ahead(0);
+    prometheus.scrape_healthy();
+
+    finish(job.arg("false")).exits(1);
+    prometheus.scrape_for(20);
+}
+
+pub(super) fn job_fails_on_one_machine(prometheus: &mut Prometheus) {
+    let fleet = initialised_server();
+    finish(monitored(prometheus, &fleet, "run", "a.prom").arg("true")).exits(0);
+    prometheus.set_clock_ahead(25);
+    prometheus.scrape_healthy();
+
+    finish(monitored(prometheus, &fleet, "run", "b.prom").arg("false")).exits(1);
+    prometheus.scrape_for(20);
+}

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use redlock_testkit::child::finish_within;
@@ -30,6 +30,8 @@ pub(super) struct Prometheus {
     scrapes: Vec<BTreeMap<String, f64>>,
     /// The number of scrapes before the incident.
     healthy_scrapes: usize,
+    /// The Unix time of the first scrape. The clock of promtool starts at zero.
+    start: f64,
 }
 
 impl Prometheus {
@@ -43,6 +45,12 @@ impl Prometheus {
     /// Adds a file of `--metrics-file`.
     pub(super) fn add_file(&mut self, path: PathBuf) {
         self.targets.push(Target::File(path));
+    }
+
+    /// Lets the scrapes begin this many hours from now, for rules that compare a time with the
+    /// clock.
+    pub(super) fn set_clock_ahead(&mut self, hours: u32) {
+        self.start = UNIX_EPOCH.elapsed().unwrap().as_secs_f64() + f64::from(hours * 3_600);
     }
 
     fn read(&self) -> BTreeMap<String, f64> {
@@ -127,7 +135,8 @@ impl Prometheus {
             for (series, value) in scrape {
                 let column =
                     columns.entry(series).or_insert_with(|| vec!["stale".to_owned(); self.scrapes.len()]);
-                column[index] = value.to_string();
+                let origin = if series.contains("last_success_timestamp") { self.start } else { 0.0 };
+                column[index] = (value - origin).to_string();
             }
         }
 
