@@ -111,7 +111,7 @@ pub(crate) struct Args {
     check: CheckArgs,
     #[command(flatten)]
     telemetry: TelemetryArgs,
-    /// Report progress
+    /// Report progress, including who leads
     #[arg(short, long)]
     verbose: bool,
     /// The name of the election
@@ -206,6 +206,7 @@ impl Args {
             biased;
             result = self.campaign(&locks, &election, &reporter, margins, front) => result,
             never = explain::report_outages(&locks, &election) => match never {},
+            never = explain::report_leaders(&election), if self.verbose => match never {},
             never = Box::pin(permanent_key::report(&locks, name, is_standby)) => match never {},
         };
 

@@ -1,10 +1,10 @@
-//! Explains why a candidate is waiting, unless another candidate simply leads.
+//! Explains why a candidate is waiting.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use redlock::node::MemoryStatus;
-use redlock::{Election, Health, Locks};
+use redlock::{Election, Health, Locks, Observation};
 use tokio::time::sleep;
 
 use crate::log;
@@ -32,6 +32,20 @@ pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infall
         log::warn(format_args!("waits: {readiness}"));
         while !has_quorum(locks) {
             sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Names the leader whenever another candidate has taken over.
+pub(super) async fn report_leaders(election: &Election) -> Infallible {
+    let Ok(mut observer) = election.observe() else { return std::future::pending().await };
+
+    let mut reported = None;
+    loop {
+        let Observation::Leader(leader) = observer.next().await else { continue };
+        if leader.candidate != *election.candidate() && reported != Some(leader.epoch) {
+            reported = Some(leader.epoch);
+            log::info(format_args!("waits: the leader is {leader}"));
         }
     }
 }

@@ -259,3 +259,25 @@ fn standby_warns_of_a_missing_program() {
     leader.close_stdin();
     standby.finish().exits(0);
 }
+
+#[test]
+fn verbose_standby_names_each_leader() {
+    let fleet = fleet(1);
+    let candidate = |options: &[&str]| Process::start(on(&fleet, &[&["elect"], options, LEAD].concat()));
+    let named = |leader: &mut Process| format!(" pid {}, epoch {}", leader.pid(), epoch(&leader.line()));
+
+    let mut first = candidate(&["-v"]);
+    let first_leads = named(&mut first);
+    let mut second = candidate(&[]);
+    eventually("the second one waits", || {
+        finish(on(&fleet, &["status", "--json", "a"])).json()["locks"][0]["waiters"] == 1
+    });
+
+    let standby = candidate(&["-v"]);
+    standby.wait_for_stderr(&first_leads);
+    first.close_stdin();
+    standby.wait_for_stderr(&named(&mut second));
+
+    assert!(!first.finish().stderr.contains("the leader is"), "a leader does not wait for itself");
+    assert!(!second.stderr().contains("the leader is"), "it is not verbose");
+}
