@@ -33,6 +33,10 @@ pub(crate) const TRY_LATER: u8 = 75;
 pub(crate) const CONFIGURATION: u8 = 78;
 /// The command has run for too long. The code is that of timeout(1).
 pub(crate) const TIMED_OUT: u8 = 124;
+/// The exit code of shells for a program that exists, but cannot be started.
+pub(crate) const CANNOT_EXECUTE: u8 = 126;
+/// The exit code of shells for a program that does not exist.
+pub(crate) const NOT_FOUND: u8 = 127;
 
 /// The exit codes that all subcommands share, for `--help`.
 pub(crate) const HELP: &str = "Exit codes: 0 success, 1 failure, 64 usage, 69 nodes unreachable, 75 lock lost, 78 configuration, 128 + N ended by signal N";

@@ -9,6 +9,7 @@ mod commands;
 mod documented;
 mod duration;
 mod environment;
+mod executable;
 mod exit;
 mod file_thread;
 mod health;

@@ -4,7 +4,6 @@
 //! service manager.
 
 mod check;
-mod executable;
 mod explain;
 mod priority;
 mod reporter;
@@ -22,6 +21,7 @@ use redlock::{
 use tokio::time::{sleep, timeout};
 
 use crate::duration;
+use crate::executable;
 use crate::exit::{self, CliError};
 use crate::health::{self, State};
 use crate::names;

@@ -3,6 +3,7 @@
 mod counters;
 mod explain;
 mod retry;
+mod unstarted;
 
 use std::env;
 use std::ffi::OsString;
@@ -403,7 +404,8 @@ impl Args {
         margins: Margins,
         front: &mut FrontLink,
     ) -> Result<(u8, Result<(), ReleaseError>), CliError> {
-        let outcome = self.run_job(locks, &guard, margins, front).await;
+        let job = async |front: &mut FrontLink| self.run_job(locks, &guard, margins, front).await;
+        let outcome = unstarted::keep_due(&guard, &self.command_line(), front, job).await;
         self.retry.give_back_if_failed(&guard, &outcome, front, self.verbose).await;
         let outcome = outcome?;
 

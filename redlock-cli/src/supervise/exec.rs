@@ -10,12 +10,8 @@ use rustix::process::{Pid, Signal, getpid, getppid};
 
 use super::ipc::channel;
 use super::system::{self, signals, tty};
+use crate::exit::{CANNOT_EXECUTE, NOT_FOUND};
 use crate::log;
-
-/// The exit code of shells for a program that exists, but cannot be started.
-const CANNOT_EXECUTE: u8 = 126;
-/// The exit code of shells for a program that does not exist.
-const NOT_FOUND: u8 = 127;
 
 /// Called by the keeper.
 // Outside Linux, a keeper that was waiting during an upgrade starts the new program, so the name of

@@ -172,3 +172,25 @@ fn local_locks_need_no_configuration_and_ignore_the_environment() {
     let ran = finish(command.env("REDLOCK_NODES", "redis://h:1")).exits(0);
     assert_eq!(ran.stdout, format!("{name}\n"));
 }
+
+#[test]
+fn program_that_cannot_be_started_leaves_the_job_due() {
+    let sandbox = Sandbox::new();
+    let job = |words: &[&str]| finish(sandbox.run(&[&["--once-per", "1h", "-E", "9", "a"], words].concat()));
+    sandbox.write("text", "");
+    for (name, text) in [("foreign", "#!/missing\n"), ("half", "#!/bin/sh\nrm half; ./missing\n")] {
+        std::fs::set_permissions(
+            sandbox.write(name, text),
+            std::os::unix::fs::PermissionsExt::from_mode(0o755),
+        )
+        .unwrap();
+    }
+
+    for (program, code) in [("./missing", 127), ("missing", 127), ("./text", 126), ("./foreign", 127)] {
+        job(&[program]).exits(code);
+    }
+
+    // This script has done some of its work.
+    job(&["./half"]).exits(127);
+    job(&["true"]).exits(9);
+}

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use crate::commands::elect::executable::require;
+use crate::executable::require;
 
 /// The shell that runs a check in text form.
 const SHELL: &str = "/bin/sh";

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 
 /// Explains why the program cannot start, followed by the advice.
-pub(super) fn require(program: &str, advice: &str) -> Result<(), String> {
+pub(crate) fn require(program: &str, advice: &str) -> Result<(), String> {
     let Some(file) = find_executable(program) else {
         let place = if program.contains('/') { "" } else { " on PATH" };
         return Err(format!("{program} is not an executable file{place}; {advice}"));
