@@ -95,7 +95,7 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
     signals.catch_ignored()?;
     let lends_terminal = front.had_terminal && grouping == Grouping::Own;
     let mut terminal_requests =
-        Signals::catch(if lends_terminal { &[Signal::TTIN, Signal::TTOU] } else { &[] })?;
+        Signals::catch(if lends_terminal { &signal_rule::TERMINAL_REQUESTS } else { &[] })?;
 
     loop {
         descendants::reap(WaitOptions::empty(), |child, status| {
@@ -126,8 +126,8 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
         tokio::select! {
             biased;
             () = front.channel.wait(), if !front.channel.is_closed() => {}
-            signal = signals.next() => front.forward(signal),
-            signal = terminal_requests.next() => front.serve_caller(signal),
+            signal = signals.next() => front.handle_signal(signal),
+            signal = terminal_requests.next() => front.handle_signal(signal),
             _ = children.recv() => {}
             () = sleep(pause) => front.check_keeper(),
         }

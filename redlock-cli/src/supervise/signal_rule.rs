@@ -2,8 +2,7 @@
 
 use rustix::process::Signal;
 
-/// The signals that redlock handles, by name. SIGTTIN and SIGTTOU are not among them: they concern
-/// only the group that uses the terminal.
+/// The signals that redlock always handles, by name.
 pub(super) const HANDLED: [(&str, Signal); 13] = [
     ("HUP", Signal::HUP),
     ("INT", Signal::INT),
@@ -19,6 +18,19 @@ pub(super) const HANDLED: [(&str, Signal); 13] = [
     ("TSTP", Signal::TSTP),
     ("CONT", Signal::CONT),
 ];
+
+/// The signals that the kernel sends to a group that uses the terminal from the background.
+pub(super) const TERMINAL_REQUESTS: [Signal; 2] = [Signal::TTIN, Signal::TTOU];
+
+/// The signals that are passed on to the command. Without a terminal, that includes the
+/// [`TERMINAL_REQUESTS`], which servers such as gunicorn take as commands.
+pub(super) fn forwarded(has_terminal: bool) -> Vec<Signal> {
+    let mut signals = HANDLED.map(|(_, signal)| signal).to_vec();
+    if !has_terminal {
+        signals.extend(TERMINAL_REQUESTS);
+    }
+    signals
+}
 
 /// The signal's name without `SIG`.
 pub(super) fn name(signal: Signal) -> &'static str {
@@ -100,6 +112,7 @@ fn default_meaning(signal: Signal, workload: Workload) -> Meaning {
         Signal::TERM | Signal::INT | Signal::QUIT | Signal::ABORT => Meaning::Stop,
         Signal::HUP | Signal::USR1 | Signal::USR2 if workload == Workload::Service => Meaning::Reload,
         Signal::HUP | Signal::USR1 | Signal::USR2 | Signal::ALARM => Meaning::Fatal,
+        Signal::TTIN | Signal::TTOU => Meaning::Reload,
         Signal::TSTP => Meaning::Suspend,
         Signal::CONT => Meaning::Resume,
         _ => Meaning::Notice,
@@ -112,9 +125,9 @@ pub(super) fn is_fatal(signal: Signal) -> bool {
         && matches!(default_meaning(signal, Workload::Job), Meaning::Stop | Meaning::Fatal)
 }
 
-/// Whether the kernel sends this signal to a group that uses the terminal from the background.
+/// Whether this is one of the [`TERMINAL_REQUESTS`].
 pub(super) fn wants_terminal(signal: Signal) -> bool {
-    matches!(signal, Signal::TTIN | Signal::TTOU)
+    TERMINAL_REQUESTS.contains(&signal)
 }
 
 #[cfg(test)]

@@ -43,8 +43,18 @@ fn signal_own_group(signal: Signal) {
 }
 
 impl Front {
-    /// Passes a signal that this process has received to the keeper.
-    pub(super) fn forward(&mut self, signal: Signal) {
+    /// Handles a signal that this process has received. A session can gain or lose its terminal at
+    /// any time.
+    pub(super) fn handle_signal(&mut self, signal: Signal) {
+        if signal_rule::wants_terminal(signal) && tty::has_terminal() {
+            self.serve_caller(signal);
+        } else {
+            self.forward(signal);
+        }
+    }
+
+    /// Passes a signal to the keeper.
+    fn forward(&mut self, signal: Signal) {
         let target = self.claim(signal);
         self.send(signal, target);
         // The group may have been suspended again, and the keeper must get that last.
@@ -124,7 +134,7 @@ impl Front {
 
     /// Handles SIGTTIN or SIGTTOU: a process of the caller's group needs the terminal, and the
     /// kernel has stopped the others.
-    pub(super) fn serve_caller(&mut self, signal: Signal) {
+    fn serve_caller(&mut self, signal: Signal) {
         self.channel.send(&ToKeeper::ShareTerminal);
 
         // The shell has seen a calling script stop, and takes the terminal itself. In a plain

@@ -130,7 +130,12 @@ impl JobControl {
             return;
         }
 
+        let was_forwarded = supervisor.history.reload_signals.contains(signal);
         match self {
+            // The command has no handler for it, and no shell would continue it.
+            _ if wants_terminal(signal) && was_forwarded && !tty::has_terminal() => {
+                supervisor.tree.signal_group(Signal::CONT);
+            }
             // The kernel has suspended the front too.
             Self::CallerGroup(_) if wants_terminal(signal) => {}
             Self::OwnGroup(own) if wants_terminal(signal) && tty::has_terminal() => {

@@ -11,8 +11,9 @@ use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::tty;
 use crate::signal_mask::without_signals;
-use crate::supervise::signal_rule::HANDLED;
+use crate::supervise::signal_rule;
 
 /// Signals that are caught as long as the process lives.
 pub(crate) struct Signals {
@@ -34,7 +35,7 @@ impl Signals {
 
     /// Catches the signals of the rule, in the same way.
     pub(crate) fn catch_handled() -> io::Result<Self> {
-        Self::catch(&HANDLED.map(|(_, signal)| signal))
+        Self::catch(&signal_rule::forwarded(tty::has_terminal()))
     }
 
     /// Catches the ignored ones too: the command may handle them all the same. Call it once
@@ -153,7 +154,7 @@ pub(crate) fn record_handled() -> io::Result<()> {
         }
     }
 
-    for (_, signal) in HANDLED {
+    for signal in signal_rule::forwarded(tty::has_terminal()) {
         install(signal, SigHandler::Handler(record))?;
     }
     Ok(())

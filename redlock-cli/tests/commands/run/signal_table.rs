@@ -13,7 +13,7 @@ use crate::support::{Process, Sandbox, eventually, finish, redlock, wrapped};
 /// A service that prints each signal, and exits with 7 when its stdin is closed.
 const SERVICE: &str = "
 import os, select, signal
-for name in 'HUP INT QUIT TERM USR1 USR2 ALRM WINCH URG IO CONT'.split():
+for name in 'HUP INT QUIT TERM USR1 USR2 ALRM WINCH URG IO TTIN TTOU CONT'.split():
     signal.signal(getattr(signal, 'SIG' + name), lambda *_, name=name: os.write(1, name.encode() + b'\\n'))
 os.write(1, b'ready\\n')
 while not select.select([0], [], [], 0.02)[0]: pass
@@ -51,6 +51,18 @@ fn signal(name: &str) -> Signal {
     Signal::from_named_raw(named as i32).unwrap()
 }
 
+/// Starts a command that has no terminal, even if the tests have one. As under supervisord, it
+/// leads a process group in its parent's session, so the kernel lets signals suspend it.
+fn without_terminal(command: &Command) -> Process {
+    const DETACH: &str = "
+import fcntl, os, signal, sys, termios
+try: fcntl.ioctl(os.open('/dev/tty', os.O_RDWR), termios.TIOCNOTTY)
+except OSError: pass
+for name in signal.SIGTTIN, signal.SIGTTOU, signal.SIGPIPE: signal.signal(name, signal.SIG_DFL)
+os.execvp(sys.argv[1], sys.argv[1:])";
+    Process::start(wrapped(&[PYTHON.as_str(), "-SIc", DETACH], command).process_group(0))
+}
+
 impl Case<'_> {
     fn start(&self, sandbox: &Sandbox, options: &[&str]) -> Started {
         let mut command = sandbox.redlock(self.subcommand, &[&self.options[..], options, &["a"]].concat());
@@ -62,7 +74,12 @@ impl Case<'_> {
         if self.setting == Setting::Pid1 {
             command = wrapped(&[PID_NAMESPACE, &["--mount-proc"]].concat(), &command);
         }
-        let running = Process::start(command.process_group(0));
+        let is_for_terminals = ["TTIN", "TTOU"].contains(&self.name);
+        let running = if is_for_terminals {
+            without_terminal(&command)
+        } else {
+            Process::start(command.process_group(0))
+        };
         let child = |pid| {
             eventually("a child has started", || !children(pid).is_empty());
             children(pid)[0]
@@ -273,5 +290,30 @@ fn missing_proc_is_78_in_pid_namespace() {
         let redlock = sandbox.redlock(subcommand, &["a", "true"]);
         let command = wrapped(&[PID_NAMESPACE, &hide].concat(), &redlock);
         finish(command).exits(78).reports("mount -t proc proc /proc");
+    }
+}
+
+#[test]
+fn terminal_signals_do_not_freeze_a_command_without_a_handler() {
+    let script = "trap 'echo resumed' CONT; echo ready; while :; do sleep 0.05; done";
+    for options in [
+        &[][..],
+        #[cfg(linux_side)] // Only that side has the option.
+        &["--foreground"],
+    ] {
+        let sandbox = Sandbox::new();
+        let mut leader =
+            without_terminal(&sandbox.redlock("elect", &[options, &["a", "sh", "-c", script]].concat()));
+        assert_eq!(leader.line(), "ready");
+
+        // `killall` signals the keeper too.
+        for signal in [Signal::TTIN, Signal::TTOU] {
+            send(keeper(leader.pid()), signal);
+            leader.signal(signal);
+            assert_eq!(leader.line(), "resumed", "{options:?}");
+        }
+
+        leader.signal(Signal::TERM);
+        leader.finish().exits(143);
     }
 }
