@@ -6,6 +6,8 @@ mod codes;
 mod conflicts;
 mod elect;
 mod endings;
+#[cfg(linux_side)] // Only `/proc` tells the background jobs of a script from its steps.
+mod entry_scripts;
 mod foreground;
 #[cfg(linux_side)] // Only that side reads `/proc`.
 mod hidden;

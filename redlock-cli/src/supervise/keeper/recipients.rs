@@ -114,7 +114,7 @@ impl<'a> Search<'a> {
 pub(super) enum Reach {
     /// The script's foreground children. A script may stop its background jobs itself.
     Foreground,
-    /// The background jobs too.
+    /// The background jobs too, except the services that a script stops itself.
     All,
 }
 
@@ -125,6 +125,7 @@ pub(super) fn steps<'a>(
     service: &[&'a Process],
     reach: Reach,
     is_shell: fn(&Process) -> bool,
+    has_null_input: fn(&Process) -> bool,
 ) -> Vec<&'a Process> {
     let mut parents: Vec<&Process> = service.iter().copied().filter(|process| is_shell(process)).collect();
     let mut found = Vec::new();
@@ -138,13 +139,35 @@ pub(super) fn steps<'a>(
                 continue;
             }
 
-            found.push(child);
+            // A script with a trap passes the signal on, and a second one often aborts a clean-up.
+            let both_handle_it = parent.caught.contains(Signal::TERM) && child.caught.contains(Signal::TERM);
+            if !both_handle_it || !is_background_job(child, parent, is_shell, has_null_input) {
+                found.push(child);
+            }
+
             if is_shell(child) || !child.caught.contains(Signal::TERM) {
                 parents.push(child);
             }
         }
     }
     found
+}
+
+/// Whether a script has started this child with `&`, which also gives it `/dev/null` as stdin.
+///
+/// That is better evidence than the signals, which runtimes such as Go and Node.js set up anew. It
+/// is lost if the script has the same stdin, as under systemd.
+fn is_background_job(
+    child: &Process,
+    script: &Process,
+    is_shell: fn(&Process) -> bool,
+    has_null_input: fn(&Process) -> bool,
+) -> bool {
+    if has_null_input(script) {
+        return !is_foreground(child, is_shell);
+    }
+
+    has_null_input(child) || (child.ignored.contains(Signal::INT) && !script.ignored.contains(Signal::INT))
 }
 
 /// Whether a script waits for this child. A shell starts background jobs with SIGINT and SIGQUIT
@@ -211,12 +234,36 @@ mod tests {
             Process { ignored: SignalSet::default().with(Signal::INT), ..process(6, 1, "job", &[]) },
         ];
         let pids = |service: usize, reach| -> Vec<i32> {
-            let steps = steps(&tree, &[&tree[service]], reach, |process| process.program == "sh");
+            let steps = steps(&tree, &[&tree[service]], reach, |process| process.program == "sh", |_| false);
             steps.iter().map(|process| process.pid).collect()
         };
         assert_eq!(pids(0, Reach::Foreground), [2, 3]);
         assert_eq!(pids(0, Reach::All), [2, 4, 6, 3]);
         assert!(pids(3, Reach::All).is_empty());
+    }
+
+    #[test]
+    fn background_service_is_left_to_its_script() {
+        let (term, all) = (&[Signal::TERM][..], &[Signal::TERM, Signal::INT, Signal::QUIT][..]);
+        let no_interrupt = SignalSet::default().with(Signal::INT);
+        let tree = [
+            process(1, 0, "sh", term),
+            Process { ignored: no_interrupt, ..process(2, 1, "python", term) },
+            process(3, 1, "node &", term),
+            process(4, 1, "go &", all),
+            process(5, 1, "go", all),
+            process(6, 1, "sleep &", &[]),
+            Process { ignored: no_interrupt, ..process(7, 1, "sh", term) },
+            process(8, 7, "sleep", &[]),
+        ];
+        let pids = |has_null_input| -> Vec<i32> {
+            let steps =
+                steps(&tree, &[&tree[0]], Reach::All, |process| process.program == "sh", has_null_input);
+            steps.iter().map(|process| process.pid).collect()
+        };
+
+        assert_eq!(pids(|process| process.program.ends_with('&')), [5, 6, 8]);
+        assert_eq!(pids(|_| true), [3, 6, 8], "only the signals are evidence");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! get SIGTERM as the time limit runs out, and the rest is killed at its end. A later cause can
 //! shorten the limit, but never extends it.
 //!
-//! The children of a shell script get SIGTERM after half of the time. All other processes get it
+//! The steps of a shell script get SIGTERM after half of the time. All other processes get it
 //! when the service has exited, or when a tenth of the time is left. With a limit below 10 s, they
 //! get the last second, but at most the last quarter.
 

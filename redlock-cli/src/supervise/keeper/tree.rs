@@ -133,7 +133,7 @@ impl Tree {
 
         // Later processes may belong to the clean-up.
         if is_first {
-            let steps = steps(tree, &found.service, Reach::All, Process::is_shell);
+            let steps = steps(tree, &found.service, Reach::All, Process::is_shell, Process::has_null_input);
             self.steps = steps.into_iter().cloned().collect();
         }
         found
@@ -161,7 +161,8 @@ impl Tree {
 
         // A script that has got SIGTERM before may be cleaning up. Steps that it has started since
         // are spared.
-        let mut current_steps = steps(&tree, &service, Reach::Foreground, Process::is_shell);
+        let mut current_steps =
+            steps(&tree, &service, Reach::Foreground, Process::is_shell, Process::has_null_input);
         if service.iter().any(|process| self.was_terminated(process)) {
             current_steps.retain(|step| self.steps.iter().any(|known| known.is(step)));
         }

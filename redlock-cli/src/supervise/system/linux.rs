@@ -188,6 +188,15 @@ impl Process {
         file.file_type().is_fifo().then(|| (file.dev(), file.ino()))
     }
 
+    /// Whether its stdin is `/dev/null`, opened only for reading as a shell does it. Container
+    /// runtimes open it for writing too.
+    pub(crate) fn has_null_input(&self) -> bool {
+        // The permissions of this link are the mode of the open file.
+        let link = format!("/proc/{}/fd/0", self.pid);
+        let is_read_only = fs::symlink_metadata(&link).is_ok_and(|link| link.permissions().readonly());
+        is_read_only && fs::read_link(&link).is_ok_and(|file| file == Path::new("/dev/null"))
+    }
+
     /// Whether its only thread waits for input from a pipe.
     pub(crate) fn is_blocked_on_pipe(&self) -> bool {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid)).map_or(0, Iterator::count);

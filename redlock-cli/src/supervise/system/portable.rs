@@ -90,6 +90,10 @@ impl Process {
         None
     }
 
+    pub(crate) fn has_null_input(&self) -> bool {
+        false
+    }
+
     pub(crate) fn is_blocked_on_pipe(&self) -> bool {
         false
     }
