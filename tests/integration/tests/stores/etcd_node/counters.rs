@@ -142,3 +142,18 @@ fn counters_rise_despite_clocks_and_restarts() {
         ensemble.leases().unwrap().len() <= before + 1
     });
 }
+
+#[test]
+fn long_lock_does_not_prolong_the_counters_of_others() {
+    const DAY: u64 = 86_400;
+    let ensemble = start_unsynced(1);
+    let node = start(config(&ensemble));
+
+    let mut request = redlock_testkit::asking::acquisition("long", 1, DAY * 1_000);
+    request.fence = Some(redlock::node::Fence::new(0, 1, millis(600_000)));
+    counter(block_on(Arc::clone(&node).acquire(request)));
+    token(&node, "short", 1);
+
+    assert!(kept(&ensemble, "long") > DAY);
+    assert!(kept(&ensemble, "short") < 1_000, "{}", kept(&ensemble, "short"));
+}

@@ -32,7 +32,7 @@ fn silent_connection_is_replaced_and_ends_its_watch() {
     network.proxy(0, 0).crash();
     network.proxy(0, 0).recover();
 
-    // An extension waits for a third of its TTL, so its own timeout does not end it.
+    // An extension waits for half of its time, so its own timeout does not end it.
     let error = extend(node, "held", 1, 600_000).unwrap_err();
     assert!(error.detail.contains("no reply to any request"), "{error}");
     assert_eq!(error.effect, redlock::node::Effect::None, "only the read before the extension was sent");
@@ -138,4 +138,19 @@ fn idle_node_sends_one_request_in_five_seconds() {
     for relay in &relays {
         assert!((1..=3).contains(&relay.given()), "{} requests", relay.given());
     }
+}
+
+#[test]
+fn extension_of_a_long_key_leaves_time_for_a_retry() {
+    let ensemble = start_unsynced(1);
+    let node = start(config(&ensemble));
+    assert!(is_granted(&acquire(&node, "held", 1, 600_000)));
+
+    ensemble.member(0).pause().unwrap();
+    let mut request = redlock_testkit::asking::extension("held", 1, 600_000);
+    request.deadline = redlock_testkit::asking::from_now(12_000);
+    let started = Instant::now();
+    block_on(Arc::clone(&node).extend(request)).unwrap_err();
+
+    assert!(started.elapsed() < millis(9_000), "{:?}", started.elapsed());
 }
