@@ -104,13 +104,17 @@ impl Ttls {
         let (ttl, ends) = &mut *lock(&self.known);
         let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));
 
+        // A longer TTL excuses no more, and each renewal notes it again. Without this limit, a key
+        // of days would be remembered for days after its release.
+        let new = new.min(MAX_SILENCE * TTL_DIVISOR);
+
         // A shorter TTL only replaces a longer one after the lock with the longer TTL has expired.
         if new >= *ttl || now > *ends {
             *ttl = new;
             *ends = now.saturating_add(new);
         }
 
-        (*ttl / TTL_DIVISOR).min(MAX_SILENCE)
+        *ttl / TTL_DIVISOR
     }
 }
 
@@ -278,6 +282,16 @@ mod tests {
             let closed = closed_after(&Ttls::default(), &VirtualEnv::new(1), seconds, anew);
             assert!((limit..=limit + 0.25).contains(&closed), "{seconds:?}: {closed}");
         }
+    }
+
+    #[test]
+    fn key_of_days_is_soon_forgotten() {
+        let ttls = Ttls::default();
+        let start = Instant::default();
+        ttls.note(Ttl::new(Ttl::MAX).unwrap());
+
+        assert_eq!(ttls.tolerated_silence(start), MAX_SILENCE);
+        assert_eq!(ttls.tolerated_silence(start.saturating_add(Duration::from_secs(81))), Duration::ZERO);
     }
 
     #[test]
