@@ -131,6 +131,7 @@ impl From<AcquireError> for CliError {
             AcquireError::InvalidName(_) | AcquireError::SharingUnsupported { .. } => Self::Usage(message),
             AcquireError::InvalidTtl(_)
             | AcquireError::TtlAboveMax { .. }
+            | AcquireError::DelayTooLong { .. }
             | AcquireError::LeastTimeAboveMax { .. }
             | AcquireError::EndsWithHolder { .. }
             | AcquireError::CannotListPeriods { .. }
@@ -141,16 +142,6 @@ impl From<AcquireError> for CliError {
 }
 
 impl CliError {
-    /// The error for a TTL and a takeover delay that add up to more than `maxExpiration`.
-    pub(crate) fn delay_above_max(sum: Duration, max: Duration) -> Self {
-        Self::Misconfigured(format!(
-            "the TTL and the takeover delay add up to {sum:?}, which exceeds maxExpiration ({max:?}); \
-             lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
-             (`redlock init --max-ttl {sum:?}`)",
-            sum.saturating_sub(max)
-        ))
-    }
-
     /// The error for a query that these nodes have made fail.
     pub(crate) fn of_nodes(nodes: &[NodeError], message: String) -> Self {
         let message = with_hints(message, nodes);

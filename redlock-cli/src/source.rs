@@ -292,8 +292,9 @@ impl LockSource {
         }
     }
 
-    /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree
-    /// with on the longest TTL.
+    /// Raises the longest TTL of local locks, which have no other clients to agree with, to cover
+    /// this minimum hold time or takeover delay. A waiter that sees the directory removed then
+    /// waits for that time too.
     pub(crate) fn allow_extra_time(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
         if !self.local {
             return builder;

@@ -90,8 +90,7 @@ pub(crate) struct Args {
     /// Requests that the command has already sent can finish in this time. It also applies if
     /// --check fails, if redlock or the command gets SIGKILL, as from the OOM killer, and if the
     /// command ends while renewals are failing. Otherwise a leader whose command exits, or that is
-    /// asked to stop, is replaced immediately. The TTL and the delay together must not exceed
-    /// maxExpiration.
+    /// asked to stop, is replaced immediately. The delay may exceed maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     #[command(flatten)]
@@ -454,9 +453,6 @@ fn is_temporary(error: &CampaignError) -> bool {
 
 fn to_cli_error(error: CampaignError) -> CliError {
     match error {
-        CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max, .. }) => {
-            CliError::delay_above_max(ttl, max)
-        }
         CampaignError::Acquire(error) => error.into(),
         error => CliError::Misconfigured(error.to_string()),
     }

@@ -131,7 +131,7 @@ pub(crate) struct Args {
     /// Requests that the command has already sent can finish in this time. It also applies if
     /// redlock or the command gets SIGKILL, as from the OOM killer, and if the command ends while
     /// renewals are failing. Otherwise a command that exits, or is asked to stop, releases the lock
-    /// immediately. The TTL and the delay together must not exceed maxExpiration.
+    /// immediately. The delay may exceed maxExpiration, and can last for minutes or hours.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means
@@ -232,9 +232,6 @@ impl Args {
             },
             Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
             Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
-            Ok(Err(AcquireError::TtlAboveMax { ttl, max, .. })) if self.takeover_delay.is_some() => {
-                Err(CliError::delay_above_max(ttl, max))
-            }
             Ok(Err(error)) => Err(error.into()),
             Err(interrupted) => Err(interrupted),
         };

@@ -90,7 +90,8 @@ pub(crate) use node_config::backend_of;
 /// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |
 /// | Behind Sentinel, a leader with a TTL below 4 s, and a `takeoverDelay` above half of it | Warning. A replica that hangs can stop the leader | A TTL of 4 s, or a shorter delay |
 /// | `hold_at_least` above `once_per` | Warning. The job cannot start when it is due | `once_per` alone |
-/// | The TTL plus `takeoverDelay`, or `hold_at_least`, above `maxExpiration` | Error | Shorter times, or a greater `maxExpiration` |
+/// | The TTL, or `hold_at_least`, above `maxExpiration` | Error | Shorter times, or a greater `maxExpiration` |
+/// | The TTL plus `takeoverDelay` above what a store can keep | Error | A shorter delay, or longer sessions on ZooKeeper |
 /// | `--grace` above about 40 % of the TTL | Error | The TTL that the error names |
 ///
 /// With a `driftFactor` above about 0.1, the TTL must be three times the margin.
@@ -305,7 +306,7 @@ impl LocksBuilder {
 
     /// The longest TTL that a lock may have (`maxExpiration`), up to 365 days. The default is 30 s,
     /// or the default TTL if that is longer. A shorter value lowers the default TTL, unless
-    /// [`ttl`](Self::ttl) has set it.
+    /// [`ttl`](Self::ttl) has set it. A [takeover delay](Self::takeover_delay) may exceed it.
     ///
     /// All clients of the nodes must use the same value, including other programs. The nodes store
     /// it, and [`build`](LocksBuilder::build) rejects a different one. To change it, stop all
@@ -346,6 +347,9 @@ impl LocksBuilder {
 
     /// As [`Lock::takeover_delay`](crate::Lock::takeover_delay), for all locks and elections. None
     /// by default.
+    ///
+    /// [`build`](Self::build) fails with [`BuildError::DelayTooLong`] if a node cannot keep a lock
+    /// for the default TTL and this delay. ZooKeeper is asked for sessions that are long enough.
     pub fn takeover_delay(mut self, delay: Duration) -> Self {
         self.settings.takeover_delay = delay;
         self

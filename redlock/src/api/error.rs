@@ -303,10 +303,9 @@ pub enum AcquireError {
     /// The TTL is out of range.
     #[error(transparent)]
     InvalidTtl(#[from] InvalidTtl),
-    /// The TTL and the [takeover delay](crate::Lock::takeover_delay) together are longer than this
-    /// `Locks` allows.
+    /// The TTL is longer than this `Locks` allows.
     #[error(
-        "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or \
+        "the TTL is {ttl:?}, but maxExpiration is {max:?}; shorten it by {:?}, or \
          stop all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`; in Rust: `.init()`, \
          once). A held lock is renewed, so the work can take longer than that. Limit its duration with \
          renew_at_most (run --max-time), or its frequency with once_per",
@@ -314,10 +313,21 @@ pub enum AcquireError {
     )]
     #[non_exhaustive]
     TtlAboveMax {
-        /// The requested TTL plus the takeover delay.
+        /// The requested TTL.
         ttl: Duration,
         /// The maximum.
         max: Duration,
+    },
+    /// A node cannot keep a lock for its TTL and its [takeover delay](crate::Lock::takeover_delay).
+    #[error("{}", describe_long_delay(node, *needed, *limit))]
+    #[non_exhaustive]
+    DelayTooLong {
+        /// The address of the node.
+        node: Arc<str>,
+        /// The TTL plus the takeover delay.
+        needed: Duration,
+        /// The longest time for which the node can keep a lock.
+        limit: Duration,
     },
     /// The duration given to [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than
     /// this `Locks` allows. A restarted node could let others in before that time had passed.
@@ -604,4 +614,15 @@ fn did_not_run(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "under {name} ")?;
     }
     write!(f, "did not run: {}", why.public_text())
+}
+
+/// The message for a takeover delay that a node cannot keep.
+pub(crate) fn describe_long_delay(node: &str, needed: Duration, limit: Duration) -> String {
+    format!(
+        "the TTL plus the takeover delay is {needed:?}, but {node} can keep a lock for at most {limit:?}; \
+         shorten them by {excess:?} (takeover_delay, --takeover-delay or takeoverDelay). On ZooKeeper, you can \
+         instead make the sessions that much longer: raise maxSessionTimeout on the servers, and sessionTimeout \
+         if you have set it, or if only this lock has the delay",
+        excess = needed.saturating_sub(limit)
+    )
 }

@@ -233,9 +233,16 @@ impl Lock {
     /// The delay gives the holder's in-flight work time to finish. If the protected resource can
     /// check [fencing tokens](Held::fencing_token), use those instead: they are safer.
     ///
-    /// The nodes are asked to keep the lock for the TTL plus this delay. Together they must not
-    /// exceed [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). The validity still counts
-    /// from the TTL alone.
+    /// The nodes are asked to keep the lock for the TTL plus this delay. The validity still counts
+    /// from the TTL alone, so only the TTL must fit into
+    /// [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). Beyond that limit, the delay lasts
+    /// only while the nodes keep the key: if the holder has stopped renewing and a quorum of them
+    /// lacks it, others get in after the quarantine. The nodes' clocks measure the delay, without
+    /// an allowance for drift.
+    ///
+    /// Acquiring fails with [`AcquireError::DelayTooLong`] if a node cannot keep a key that long.
+    /// The limit is 365 days, 30 days on memcached, and on ZooKeeper what the session allows: 22 s
+    /// with the servers' default settings.
     ///
     /// The delay also applies to work that is cut short. The keys are then left to expire, so
     /// others wait for at least the remaining validity and the delay. Work counts as cut short if:

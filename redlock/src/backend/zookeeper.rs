@@ -37,6 +37,7 @@ mod url;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 
@@ -389,6 +390,11 @@ impl Node for ZooKeeperNode {
 impl EnsembleNode for ZooKeeperNode {
     fn describe_pending_lookup(&self) -> Option<String> {
         self.shared.dialer.describe_pending_lookup()
+    }
+
+    fn longest_ttl_of_session(&self) -> Option<Duration> {
+        let timeout = self.shared.state.now().session()?.timeout;
+        Some(timeout.saturating_sub(self.shared.config.overhead()))
     }
 
     fn close_idle_sessions(&self) -> BoxFuture<'_, ()> {

@@ -11,6 +11,12 @@ pub(crate) trait EnsembleNode: Node {
     /// Describes a DNS lookup that is holding up a connection.
     fn describe_pending_lookup(&self) -> Option<String>;
 
+    /// The longest TTL that the present session allows. The servers may have granted a shorter
+    /// session than [`Abilities::longest_ttl`](super::Abilities::longest_ttl) assumes.
+    fn longest_ttl_of_session(&self) -> Option<Duration> {
+        None
+    }
+
     /// Closes the sessions on which no lock depends, and briefly waits for that. A later request
     /// opens a new one.
     ///

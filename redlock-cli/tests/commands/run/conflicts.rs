@@ -55,18 +55,10 @@ fn minimum_hold_above_the_period_is_named() {
 }
 
 #[test]
-fn advice_for_a_long_takeover_delay_works() {
+fn takeover_delay_needs_no_max_ttl() {
+    let fleet = fleet(1);
     for subcommand in ["elect", "run"] {
-        let fleet = fleet(1);
-        finish(on(&fleet, &[subcommand, "--takeover-delay", "60s", "a", "true"]))
-            .exits(78)
-            .reports("--takeover-delay by 40s")
-            .reports("`redlock init --max-ttl 70s`");
-
-        assert_silent(on(&fleet, &[subcommand, "--takeover-delay", "20s", "a", "true"]));
-
-        finish(on(&fleet, &["init", "--yes", "--max-ttl", "70s"])).exits(0);
-        assert_silent(on(&fleet, &[subcommand, "--max-ttl", "70s", "--takeover-delay", "60s", "a", "true"]));
+        assert_silent(on(&fleet, &[subcommand, "--takeover-delay", "10m", "a", "true"]));
     }
 }
 

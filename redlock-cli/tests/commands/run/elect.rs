@@ -228,14 +228,14 @@ fn takeover_delay_keeps_the_key_beyond_its_ttl() {
             &[&["--ttl", "10", "--max-ttl", "30", "--takeover-delay", delay], LEAD].concat(),
         )
     };
-    finish(elect("21")).exits(78).reports("add up to 31s");
-    finish(configured(&[sandbox.nodes()], "takeoverDelay = '22s'", &["elect", "a", "true"]))
+    finish(elect("365d")).exits(78).reports("shorten them by 10s");
+    finish(configured(&[sandbox.nodes()], "takeoverDelay = '365d'", &["elect", "a", "true"]))
         .exits(78)
-        .reports("add up to 32s");
-    let mut leader = Process::start(elect("20"));
+        .reports("shorten them by 10s");
+    let mut leader = Process::start(elect("10m"));
     leader.line();
     let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
-    assert!(status["locks"][0]["remaining_ms"].as_u64().unwrap() > 15_000, "{status:#}");
+    assert!(status["locks"][0]["remaining_ms"].as_u64().unwrap() > 600_000, "{status:#}");
 }
 
 #[test]

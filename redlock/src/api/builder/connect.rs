@@ -12,6 +12,7 @@ use super::{BuildError, LocksBuilder, Source, unguardable};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::backend::common::failure::lack_of_descriptors;
+use crate::engine::fleet::LongDelay;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
 use crate::engine::fleet::voting::restart_guard::RestartGuardState;
@@ -183,6 +184,13 @@ impl LocksBuilder {
 
             driver.supervisor.get_or_init(|| supervisor);
             driver.ensembles.get_or_init(|| ensembles);
+
+            // This needs the ensembles, because ZooKeeper's limit depends on the granted session.
+            if let Err(LongDelay { node, needed, limit }) =
+                driver.validate_delay(settings.ttl, settings.takeover_delay, settings.max_ttl)
+            {
+                return Err(BuildError::DelayTooLong { node, needed, limit });
+            }
 
             // A server may vote only after it has passed its checks. Servers that have not replied
             // yet are checked in the background.

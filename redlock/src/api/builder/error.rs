@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::error::OutdatedNodeSet;
+use crate::api::error::{OutdatedNodeSet, describe_long_delay};
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::EtcdConfigError;
 #[cfg(feature = "file")]
@@ -44,6 +44,18 @@ pub enum BuildError {
         ttl: Duration,
         /// The maximum TTL.
         max: Duration,
+    },
+    /// A node cannot keep a lock for the default TTL and the
+    /// [takeover delay](crate::LocksBuilder::takeover_delay).
+    #[error("{}", describe_long_delay(node, *needed, *limit))]
+    #[non_exhaustive]
+    DelayTooLong {
+        /// The address of the node.
+        node: Arc<str>,
+        /// The TTL plus the takeover delay.
+        needed: Duration,
+        /// The longest time for which the node can keep a lock.
+        limit: Duration,
     },
     /// The drift factor is out of range.
     #[error(transparent)]

@@ -342,7 +342,7 @@ impl NodeConfig {
             }
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(config) => {
-                let mut config = (**config).clone().longest_ttl(settings.max_ttl.get());
+                let mut config = (**config).clone().longest_ttl(session_ttl(settings));
                 config.quarantine = Some(quarantine_timer(settings));
                 config.restart_guard = settings.restart_guard;
                 let node = ZooKeeperNode::start(config.for_reader(settings.is_read_only), env, protections)?;
@@ -373,6 +373,17 @@ impl NodeConfig {
 #[allow(dead_code, reason = "only stores without a marker need it")]
 fn quarantine_timer(settings: &Settings) -> QuarantineTimer {
     QuarantineTimer::new(settings.max_ttl, settings.drift_factor)
+}
+
+/// The time that a ZooKeeper session must cover: any TTL, and the default TTL with the default
+/// takeover delay.
+#[cfg(feature = "zookeeper")]
+fn session_ttl(settings: &Settings) -> std::time::Duration {
+    // A session cannot last 25 days. Stay below that, so that the error names the delay.
+    const MAX_WITH_DELAY: std::time::Duration = std::time::Duration::from_secs(24 * 86_400);
+
+    let with_delay = settings.ttl.get().saturating_add(settings.takeover_delay);
+    settings.max_ttl.get().max(with_delay.min(MAX_WITH_DELAY))
 }
 
 /// Applies the topology and restart guard settings of this `Locks`. A Cluster has no restart guard.

@@ -76,6 +76,7 @@ impl AcquireError {
             Self::InvalidName(_) => "the lock's name cannot be used",
             Self::DuplicateName { .. } => "the same lock was asked for twice",
             Self::InvalidTtl(_) | Self::TtlAboveMax { .. } => "the lock's TTL cannot be used",
+            Self::DelayTooLong { .. } => "the takeover delay cannot be used",
             Self::LeastTimeAboveMax { .. } | Self::EndsWithHolder { .. } => {
                 "the minimum hold time cannot be used"
             }

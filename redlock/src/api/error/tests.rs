@@ -63,6 +63,7 @@ fn all() -> Vec<AcquireError> {
         InvalidName::Empty.into(),
         InvalidTtl { ttl: Duration::ZERO }.into(),
         AcquireError::TtlAboveMax { ttl: secs(45), max: secs(30) },
+        AcquireError::DelayTooLong { node: "a:2181".into(), needed: secs(45), limit: secs(22) },
         AcquireError::NodeSetChanged { ours: 1, theirs: 2 },
         RandomError("no entropy".to_owned()).into(),
         AcquireError::ShutDown,

@@ -10,6 +10,7 @@ use crate::api::guard::LockGuard;
 use crate::engine::acquire::pipeline::WaitSignal;
 use crate::engine::acquire::{Acquired, Acquisition, NotAcquired, Position, Request};
 use crate::engine::core::ClientState;
+use crate::engine::fleet::LongDelay;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::HoldOptions;
 use crate::engine::hold::local_queue::{LockKey, LockKind};
@@ -179,12 +180,16 @@ impl Lock {
         let name = self.name.clone()?;
         let ttl = Ttl::new(self.ttl)?;
 
-        // A restarted node is quarantined for `maxExpiration`, so any lock that it forgot must
-        // expire within that time.
-        let max = client.settings.max_ttl.get();
-        let on_nodes = self.ttl.saturating_add(self.takeover_delay);
-        if on_nodes > max {
-            return Err(AcquireError::TtlAboveMax { ttl: on_nodes, max });
+        // A restarted node is quarantined for `maxExpiration`, so the validity of any lock that it
+        // forgot must end within that time. The keys may last longer.
+        let max_ttl = client.settings.max_ttl;
+        if ttl > max_ttl {
+            return Err(AcquireError::TtlAboveMax { ttl: ttl.get(), max: max_ttl.get() });
+        }
+        if let Err(LongDelay { node, needed, limit }) =
+            client.driver.validate_delay(ttl, self.takeover_delay, max_ttl)
+        {
+            return Err(AcquireError::DelayTooLong { node, needed, limit });
         }
 
         if let Some(period) = self.once_per {

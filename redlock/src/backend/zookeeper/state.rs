@@ -157,7 +157,8 @@ impl ZooKeeperState {
             "raise sessionTimeout"
         };
         let allows_locks = session.timeout > self.config.overhead();
-        let shorter_locks = if allows_locks { "; or lower the TTL and maxExpiration" } else { "" };
+        let shorter_locks =
+            if allows_locks { "; or lower the TTL, any takeover delay and maxExpiration" } else { "" };
 
         format!(
             "{longer_session}{shorter_locks}; or lower touchDelay from {:?}, but keep it above tickTime x \

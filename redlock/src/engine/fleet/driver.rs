@@ -15,7 +15,7 @@ use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
-use crate::id::MemoryStatus;
+use crate::id::{MemoryStatus, Ttl};
 use crate::node::{Abilities, Cause, EnsembleNode, Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::safety::coarse_clock::token_time;
@@ -63,6 +63,15 @@ pub(crate) struct Driver {
     unsettled: AtomicUsize,
     /// Notifies when `unsettled` reaches zero.
     all_settled: Notify,
+}
+
+/// A takeover delay that a node cannot keep.
+pub(crate) struct LongDelay {
+    pub(crate) node: Arc<str>,
+    /// The TTL plus the delay.
+    pub(crate) needed: Duration,
+    /// The longest TTL of the node.
+    pub(crate) limit: Duration,
 }
 
 impl Driver {
@@ -119,6 +128,48 @@ impl Driver {
     pub(crate) fn node_without(&self, ability: fn(&Abilities) -> bool) -> Option<Arc<str>> {
         let node = self.abilities.iter().position(|abilities| !ability(abilities))?;
         Some(Arc::clone(&self.addresses[node]))
+    }
+
+    /// The longest TTL that all nodes can keep. It may exceed `maxExpiration`, which limits only
+    /// the validity. On ZooKeeper it can change with each new session.
+    pub(crate) fn longest_ttl(&self) -> Duration {
+        (0..self.nodes.len()).map(|node| self.longest_ttl_of(node)).fold(Ttl::MAX, Duration::min)
+    }
+
+    fn longest_ttl_of(&self, node: usize) -> Duration {
+        let stated = self.abilities[node].longest_ttl.unwrap_or(Ttl::MAX);
+        let ensemble = self.ensembles().iter().find(|ensemble| ensemble.address() == &*self.addresses[node]);
+        let of_session = ensemble.and_then(|ensemble| ensemble.longest_ttl_of_session());
+
+        stated.min(of_session.unwrap_or(Ttl::MAX)).min(Ttl::MAX)
+    }
+
+    /// Checks that the nodes can keep a key for the TTL and the takeover delay.
+    #[inline]
+    pub(crate) fn validate_delay(&self, ttl: Ttl, delay: Duration, max_ttl: Ttl) -> Result<(), LongDelay> {
+        if delay.is_zero() {
+            return Ok(());
+        }
+
+        self.validate_key_ttl(ttl.get().saturating_add(delay), max_ttl)
+    }
+
+    fn validate_key_ttl(&self, needed: Duration, max_ttl: Ttl) -> Result<(), LongDelay> {
+        let limit = self.longest_ttl();
+        if needed <= limit {
+            return Ok(());
+        }
+
+        // Up to `maxExpiration`, a quorum may do without a node whose keys are too short, as it
+        // does for a lock without a delay. Preflight reports that node.
+        let nodes = 0..self.nodes.len();
+        let unable = nodes.clone().filter(|&node| self.longest_ttl_of(node) < needed).count();
+        if needed <= max_ttl.get() && !self.quorum.blocked_by(unable) {
+            return Ok(());
+        }
+
+        let shortest = nodes.min_by_key(|&node| self.longest_ttl_of(node)).unwrap_or(0);
+        Err(LongDelay { node: Arc::clone(&self.addresses[shortest]), needed, limit })
     }
 
     /// The known status of each node's marker. Does not contact the nodes.

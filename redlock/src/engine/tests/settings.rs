@@ -22,10 +22,10 @@ fn defaults_trust_neither_an_aof_nor_eviction() {
 }
 
 #[test]
-fn no_key_outlasts_max_ttl() {
+fn no_validity_outlasts_max_ttl() {
     let fleet = Fleet::new(1);
-    let delayed = fleet.locks.lock(NAME).takeover_delay(MAX_TTL - TTL + MOMENT);
-    assert!(matches!(fleet.run(delayed.acquire()), Err(AcquireError::TtlAboveMax { .. })));
+    let long = fleet.locks.lock(NAME).ttl(MAX_TTL + MOMENT);
+    assert!(matches!(fleet.run(long.acquire()), Err(AcquireError::TtlAboveMax { .. })));
 
     let learning = fleet.builder(0..1).max_ttl_from_nodes().ttl(2 * MAX_TTL);
     assert!(matches!(fleet.run(learning.build()), Err(BuildError::TtlAboveMax { .. })));

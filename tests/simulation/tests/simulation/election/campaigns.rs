@@ -150,7 +150,7 @@ fn invalid_election_settings_are_refused() {
     assert!(world.sim.block_on(unnamed.leader()).is_err());
     assert!(unnamed.observe().is_err());
 
-    let process = world.process_with(|it| it.max_ttl(2 * TTL), |election| election.takeover_delay(2 * TTL));
+    let process = world.process_with(|it| it.max_ttl(2 * TTL), |election| election.ttl(3 * TTL));
     let refused = world.sim.block_on(process.election.campaign()).unwrap_err();
     assert!(matches!(refused, CampaignError::Acquire(AcquireError::TtlAboveMax { .. })), "{refused}");
 }

@@ -34,21 +34,16 @@ fn stop_margin_is_shortened_only_if_it_would_stop_a_healthy_leader() {
 }
 
 #[test]
-fn advice_for_a_long_takeover_delay_works() {
-    let campaign = |delay: u32, max_ttl: u32| {
-        let world = World::new(3);
-        let process = world.process_with(
-            |locks| locks.max_ttl(max_ttl * SECOND),
-            |election| election.takeover_delay(delay * SECOND),
-        );
-        world.sim.block_on(process.election.campaign()).map(drop)
-    };
+fn takeover_delay_may_exceed_max_ttl() {
+    let world = World::new(3);
+    let leader = world.process_with(|locks| locks, |election| election.takeover_delay(600 * SECOND));
+    let leadership = world.campaign(&leader);
+    assert!(leadership.remaining() <= TTL);
 
-    let message = format!("{:#}", campaign(60, 30).unwrap_err());
-    for part in ["takeover_delay is 64s", "maxExpiration is 30s", "shorten them by 34s", "--max-ttl 64s"] {
-        assert!(message.contains(part), "{message}");
-    }
+    leader.cut_off();
+    let cut_off_at = world.sim.now();
+    let _next = world.within(HOUR, world.process().election.campaign()).unwrap();
 
-    campaign(60 - 34, 30).unwrap();
-    campaign(60, 64).unwrap();
+    let waited = world.sim.now().saturating_since(cut_off_at);
+    assert!((600 * SECOND..600 * SECOND + 2 * TTL).contains(&waited), "{waited:?}");
 }
