@@ -78,8 +78,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }} waits {{ $value | humanizeDuration }} for a lock (99th percentile)"
       - alert: RedlockReleasesPileUp
-        # A release is given up after its TTL, so a backlog may stop growing. It then counts if it
-        # exceeds two seconds of traffic.
+        # A release is given up when its key has expired, so a backlog may stop growing. It then
+        # counts if it exceeds two seconds of traffic.
         expr: >-
           min_over_time(redlock_unsettled_releases[10m]) > 100
           and (

@@ -156,8 +156,9 @@ async fn await_holders<'a>(
         if is_last_search {
             let message = format!(
                 "nothing was changed: {obstacle}. `redlock wait` admits new and restarted nodes while \
-                 clients run. To change a setting, stop all clients first. --force continues anyway, at the \
-                 risk of a second holder"
+                 clients run. To change a setting, stop all clients first. A takeover delay or a long step \
+                 keeps a lock after its holder has gone: `redlock list` shows for how long. --force continues \
+                 anyway, at the risk of a second holder"
             );
             let is_held = traces.held().is_some();
             return Err(if is_held { CliError::Other(message) } else { CliError::Unavailable(message) });
@@ -169,7 +170,7 @@ async fn await_holders<'a>(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
 
-        // The last search begins after the longest TTL, when the lock of a dead holder has expired.
+        // The last search begins after the longest TTL, when the validity of a dead holder is over.
         is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
         traces = Traces::find(builder, nodes).await?;
     }

@@ -48,7 +48,7 @@ Example of replacing a dead server:
   redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 3   (exits with 0: done)
 
 Exit codes: 0 done, 75 restart the clients, then run the command again, 1 not confirmed, 64 usage (also: no terminal and no \
---yes, or a step that is too early), 69 too few nodes reached, 78 the configuration is wrong or missing")]
+--yes, or a step that is too early), 69 too few nodes reached, or a dead holder's lock must end first, 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(subcommand)]
     action: Action,
@@ -82,7 +82,9 @@ impl From<NodeSetError> for CliError {
     fn from(error: NodeSetError) -> Self {
         match error {
             NodeSetError::Build(error) => BuildError::into(error),
-            NodeSetError::StillServing { .. } => Self::Unavailable(error.to_string()),
+            NodeSetError::StillServing { .. } | NodeSetError::LongLock { .. } => {
+                Self::Unavailable(error.to_string())
+            }
             NodeSetError::TooFew { ref nodes, .. } => {
                 Self::Unavailable(exit::with_hints(error.to_string(), nodes))
             }

@@ -7,8 +7,8 @@ mod watcher;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::PeriodError;
 use redlock::node::NodeErrorKind;
+use redlock::{Locks, PeriodError};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,6 +18,7 @@ use crate::exit::{self, CliError};
 use crate::hints;
 use crate::log;
 use crate::output;
+use crate::permits::readable_name;
 use crate::source::Source;
 use progress::ProgressDisplay;
 use state::{FleetState, NodeState};
@@ -25,6 +26,8 @@ use watcher::Watcher;
 
 /// The pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The longest pause between two searches for long locks, each of which scans all keys.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The part of the default timeout in which servers can start.
 const TIME_TO_START: Duration = Duration::from_secs(60);
 
@@ -35,7 +38,8 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 /// a client: it starts the quarantine of a new or restarted node, and admits the node afterwards.
 /// It never shortens a quarantine or takes a lock, and you can interrupt it at any time.
 ///
-/// At the end it copies the records of --once-per to each node that lacks them.
+/// At the end it copies the records of --once-per to each node that lacks them. It also waits while
+/// one more restart could free a lock that outlasts maxExpiration, as with a long --takeover-delay.
 ///
 /// If two host names resolve to the same server, the command waits up to a minute for that to
 /// change, because one may be stale after a restart.
@@ -51,7 +55,7 @@ Examples:
   redlock wait --timeout 10m
   redlock wait --timeout 0 --json
 
-Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, or may lack a record of --once-per, \
+Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, or another restart is not safe yet, \
 78 the configuration is wrong or missing, or clients cannot start until a setting is changed")]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -82,7 +86,7 @@ impl Args {
         let (fleet, limit) = self.poll(&mut watcher, started).await?;
         let error = match failure(&fleet, limit) {
             Some(error) => Some(error),
-            None => copy_periods(&watcher).await.err(),
+            None => prepare_restart(&watcher, started, limit).await.err(),
         };
         let waited = started.elapsed();
         watcher.close().await;
@@ -134,18 +138,20 @@ impl Args {
     }
 }
 
-/// Copies the records of `--once-per`, because the client that has admitted a node may have exited
-/// before it could.
-async fn copy_periods(watcher: &Watcher) -> Result<(), CliError> {
+/// Makes sure that the next restart loses neither a record of `--once-per` nor a long lock.
+async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -> Result<(), CliError> {
     let Some(client) = watcher.client() else { return Ok(()) };
 
+    // Copy the records, because the client that has admitted a node may have exited before it
+    // could.
     match client.copy_periods().await {
-        Ok(()) => Ok(()),
+        Ok(()) => await_long_locks(client, started, limit).await,
         // Clients with the same configuration start no periods, but those of another user may.
         Err(PeriodError::CannotList { nodes, .. }) => {
             if nodes.iter().any(|node| node.kind == NodeErrorKind::Denied) {
                 log::warn(
-                    "no --once-per records were copied; if any client has such jobs, grant this user +scan",
+                    "no --once-per records were copied; if any client has such jobs, or locks that outlast \
+                     maxExpiration, grant this user +scan",
                 );
             }
             Ok(())
@@ -153,6 +159,36 @@ async fn copy_periods(watcher: &Watcher) -> Result<(), CliError> {
         Err(error) => Err(CliError::Unavailable(format!(
             "every node can grant, but one may lack a record of --once-per, so do not restart another: {error}"
         ))),
+    }
+}
+
+/// Waits until each lock that outlasts a quarantine has a node to spare.
+async fn await_long_locks(client: &Locks, started: Instant, limit: Duration) -> Result<(), CliError> {
+    let mut has_reported = false;
+    loop {
+        let obstacle = match client.lock_without_spare_node().await {
+            Ok(None) => return Ok(()),
+            Ok(Some((name, time))) => format!(
+                "a node lacks the lock {}, so another restart within {} could free it early",
+                readable_name(&name),
+                readable(time)
+            ),
+            Err(error) => format!("another restart could free a lock early, because {error}"),
+        };
+
+        let left = limit.saturating_sub(started.elapsed());
+        if left.is_zero() {
+            return Err(CliError::Unavailable(format!(
+                "every node can grant, but {obstacle}. Do not restart another node yet: run this command \
+                 again with a longer --timeout"
+            )));
+        }
+
+        if !has_reported {
+            log::info(format_args!("waiting: {obstacle}"));
+            has_reported = true;
+        }
+        sleep(left.min(SEARCH_INTERVAL)).await;
     }
 }
 

@@ -20,6 +20,7 @@ mod hints;
 mod init;
 mod json;
 mod list;
+mod long_keys;
 mod man;
 mod migrating;
 mod new_ensembles;

@@ -94,12 +94,13 @@ pub use source::LockSource;
 /// 2. Restart the clients one by one with `LockGroups::changing(&old, &new)`. They and the clients
 ///    of step 1 exclude each other through the old groups.
 /// 3. Wait until **no client of step 1 runs** any more. Then wait for the longest TTL
-///    ([`LocksBuilder::max_ttl`]), so that the locks of killed clients have ended too. A paused
-///    client (`SIGSTOP`, a suspended machine) still counts as running.
+///    ([`LocksBuilder::max_ttl`]), plus the longest takeover delay or long step that they use, so
+///    that the locks of killed clients have ended too. A paused client (`SIGSTOP`, a suspended
+///    machine) still counts as running.
 /// 4. Restart the clients one by one with `LockGroups::new(new)`. They and the clients of step 2
 ///    exclude each other through the new groups.
-/// 5. When no client of step 2 runs, and the longest TTL has passed, you can switch off the nodes
-///    of removed groups.
+/// 5. When no client of step 2 runs, and the same time has passed again, you can switch off the
+///    nodes of removed groups.
 ///
 /// One rule matters: clients of steps 1 and 4 must never run, or hold locks, at the same time.
 /// Under the same rule you can go back from any step to the one before it. One change may add and

@@ -17,7 +17,7 @@ use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, Readiness};
 use crate::engine::fleet::voting::preflight::{Criteria, Report};
 use crate::engine::period::{self, Period, PeriodError};
-use crate::engine::query::inspect::{Holding, ListError, LockView};
+use crate::engine::query::inspect::{Holding, ListError, LockView, lock_without_spare};
 use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
 use crate::env::Env;
@@ -281,6 +281,27 @@ impl Locks {
         let client = Arc::clone(&self.client);
         let nodes = Vec::from_iter(0..self.nodes().len());
         async move { period::refill(&client.driver, &nodes).await }
+    }
+
+    /// Returns a lock that could end early if one more node restarted empty, and how long that
+    /// remains so. Call it between two restarts, as `redlock wait` does.
+    ///
+    /// Such a lock outlasts [`max_ttl`](Locks::max_ttl), as with a long
+    /// [takeover delay](Lock::takeover_delay), and some nodes lack it. A holder that is alive
+    /// restores it with its next renewal.
+    ///
+    /// This scans all keys of each Redis. It finds only locks with this client's prefix, and none
+    /// with a single node, on memcached, or without the Redis permission `+scan`.
+    ///
+    /// Read-only and cancel safe.
+    ///
+    /// # Errors
+    /// [`ListError`] if no quorum replies.
+    pub fn lock_without_spare_node(
+        &self,
+    ) -> impl Future<Output = Result<Option<(LockName, Duration)>, ListError>> + Send + use<> {
+        let client = Arc::clone(&self.client);
+        async move { lock_without_spare(&client.driver, client.settings.max_ttl.get()).await }
     }
 
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended.

@@ -167,6 +167,11 @@ impl NodeSetChange {
     /// Clients that were not restarted can no longer acquire anything, and lose their locks at the
     /// end of their validity.
     ///
+    /// A [takeover delay](crate::Lock::takeover_delay) or a long step can keep a dead holder's lock
+    /// for longer than the wait. If too few nodes of the new set have such a lock, the call fails
+    /// with [`NodeSetError::LongLock`]. It cannot find locks under other prefixes, on memcached, or
+    /// without the Redis permission `+scan`, so let those end before the next change.
+    ///
     /// Every node of the old set must be reached once, so that it refuses those clients. Exceptions
     /// are the node that is removed, and nodes that are [permanently gone](NodeSetChange::without).
     ///

@@ -7,6 +7,7 @@
 //! * If a holder is killed (`kill -9`), its lock stays held until the TTL has passed. A kill during
 //!   a write leaves either the old or the new record, so any other content was not written by this
 //!   library. Such a file is never mistaken for a free lock, and causes an error that names it.
+//! * A takeover delay or a long step keeps a lock for longer, but not beyond a reboot.
 //! * After a reboot all locks are free, since their holders are gone. Fencing tokens continue from
 //!   where they were, even after a power failure and with a wrong wall clock. To achieve that, one
 //!   number is synced to disk in advance, about once per minute of use. Locking never waits for the

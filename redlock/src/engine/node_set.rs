@@ -2,8 +2,8 @@
 //! `protocol::safety::membership::{change, plan}`.
 //!
 //! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes
-//! markers and rosters through `fleet`, and copies records through `period`. It does not touch any
-//! lease.
+//! markers and rosters through `fleet`, copies records through `period`, and finds long keys
+//! through `query`. It does not touch any lease.
 //!
 //! Each node's marker goes through three stages. While it is *open*, the node serves clients of
 //! both sets. Once it is *closed*, the node refuses clients of the old set. It becomes *settled*
@@ -19,10 +19,12 @@ use std::time::Duration;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::new_incarnation;
 use crate::engine::period::{self, PeriodError};
+use crate::engine::query::inspect::LongKeys;
 use crate::env::wall_offset;
 use crate::id::{MarkRequest, MemoryStatus, Stage};
 use crate::node::NodeError;
 use crate::protocol::Progress;
+use crate::protocol::safety::long_keys::time_without_quorum;
 use crate::protocol::safety::membership::RosterCopy;
 use crate::protocol::safety::membership::change::{Plan, Quarantines, Refusal, Role, SeenNode, View};
 use crate::protocol::safety::membership::plan::Proposal;
@@ -170,8 +172,19 @@ impl<'a> Call<'a> {
             self.write_stage(&view, Stage::Closed, 0).await?;
             let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
+
+            // Search before the wait begins, so that it outlasts every key that is not found.
+            let long_keys = self.find_long_keys().await?;
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
+
+            // The wait covers only validities. The next change could drop a longer key, unless a
+            // quorum of the new set has it.
+            let quorum = self.change.plan.new.quorum;
+            let rule = |owner, contents: &[_]| time_without_quorum(owner, contents, quorum);
+            if let Some((name, remaining)) = long_keys.longest(rule).await {
+                return Err(Refusal::LongKey { name, remaining });
+            }
 
             // Settle the new set, with a floor that keeps its fencing tokens above those of the old
             // set. There is no such floor if, during the wait, too many closed nodes lost their
@@ -180,6 +193,20 @@ impl<'a> Call<'a> {
             if let Some(floor) = view.floor_after(&closure)? {
                 self.write_stage(&view, Stage::Settled, floor).await?;
                 return self.admit_quorum(quarantines).await;
+            }
+        }
+    }
+
+    /// Finds the keys on the nodes of the new set that outlast `maxExpiration`.
+    async fn find_long_keys(&mut self) -> Result<LongKeys<'a>, Refusal> {
+        let Change { driver, plan, .. } = self.change;
+        let nodes = (0..driver.nodes().len()).filter(|&node| plan.role(node) != Role::Leaves).collect();
+
+        match LongKeys::find(driver, nodes, plan.new.quorum, plan.new.wanted.max_ttl).await {
+            Ok(keys) => Ok(keys),
+            Err(error) => {
+                self.failed = error.nodes;
+                Err(Refusal::TooFew { needed: error.needed, found: error.listed })
             }
         }
     }

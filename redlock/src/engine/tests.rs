@@ -8,6 +8,7 @@ mod fixture;
 mod fleets;
 mod forks;
 mod leases;
+mod long_keys;
 mod markers;
 mod node_sets;
 mod periods;

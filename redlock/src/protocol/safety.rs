@@ -68,7 +68,7 @@
 //! | If a store that has no marker loses its data, a client that notices waits for the old locks to expire | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
 //! | etcd and ZooKeeper grant nothing until their id is as old as the longest lock | `QuarantineTimer::record_id` | | `new_client_waits_until_the_id_is_old_enough` |
 //! | **eviction** | | | |
-//! | A server that is found to evict grants no new lock, until it has stopped and every lock from before has ended | `Eviction::after_check`, `Eviction::risk`, `validation::validate_eviction` | | `evicted_locks_end_before_the_next_grant`, `server_that_begins_to_evict_only_renews` |
+//! | A server that is found to evict grants no new lock, until it has stopped and every validity from before has ended | `Eviction::after_check`, `Eviction::risk`, `validation::validate_eviction` | | `evicted_locks_end_before_the_next_grant`, `server_that_begins_to_evict_only_renews` |
 //! | A memcached without `-M` grants a new lock only if its counters, read after the write, show no eviction | `eviction::may_have_evicted` | | `only_zero_counters_rule_out_an_eviction` |
 //! | **balancer** | | | |
 //! | A memcached whose connections reach several processes in turn has no vote | `Sightings::record` | `one_store` | `conflict_ends_only_after_many_equal_connections` |
@@ -87,6 +87,9 @@
 //! | A node whose clock is far ahead stays in quarantine, and its time raises no floor | `RestartGuard::is_far_ahead`, `restart::without_times` | | `clock_that_is_far_ahead_raises_no_floor_and_ends_no_quarantine` |
 //! | **coarse_clock** | | | |
 //! | On memcached without the restart guard, a lost counter starts ahead of the client's wall clock | `coarse_clock::token_time`, `coarse_clock::lead` | `fence_coarse_clock` | `scenarios::memcached_tokens` |
+//! | **long_keys** | | | |
+//! | A new node set settles only if each key that outlasts `maxExpiration` is on a quorum of it, or blocks nobody | `long_keys::time_without_quorum` | | `new_set_does_not_settle_while_a_long_key_lacks_its_quorum` |
+//! | A rolling restart goes on only if each such key has a node to spare | `long_keys::time_without_spare` | | `restart_needs_a_spare_key_or_a_quarantine_that_covers_the_rest` |
 //! | **membership** | | | |
 //! | Only an address in the roster gets a marker | `membership::judge`, `RosterCheck::excludes` | `roster` | `scenarios::edited_list` |
 //! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
@@ -122,7 +125,7 @@
 //! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | | |
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/builder/unguardable.rs` | While the restart guard is on, no client starts with a built-in node that lacks it | | |
-//! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
+//! | `api/lock/request.rs` | No TTL or hold time exceeds `maxExpiration`, so no validity does. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
@@ -203,6 +206,7 @@ pub(crate) mod eviction;
 pub(crate) mod failover;
 pub(crate) mod fleet;
 pub(crate) mod lease;
+pub(crate) mod long_keys;
 pub(crate) mod membership;
 pub(crate) mod period;
 pub(crate) mod process;

@@ -125,6 +125,11 @@ impl Position {
         let number = change.number();
 
         if self.progress == Progress::Open {
+            output::line(
+                "A takeover delay or a long step can keep a dead holder's lock for longer than maxExpiration. \
+                 This step checks for such locks, except under other prefixes, on memcached, or without +scan. \
+                 Let those end first.",
+            );
             let hint = format!("--step {} prints its node list", self.opening_step);
             let question = format!("Have all clients been restarted with node set {number} ({hint})?");
             let advice =

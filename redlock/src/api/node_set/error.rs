@@ -2,7 +2,7 @@
 
 use super::NodeSetChange;
 use crate::api::builder::BuildError;
-use crate::id::{Members, debug_as_message};
+use crate::id::{LockName, Members, debug_as_message};
 use crate::node::NodeError;
 use crate::protocol::safety::membership::change::{Refusal, Role};
 
@@ -106,6 +106,21 @@ pub enum NodeSetError {
         /// The number of the old set.
         number: u64,
     },
+    /// A lock outlasts `maxExpiration`, and only some nodes of the new set have it. A further
+    /// change could free it early.
+    #[error(
+        "the lock {name} keeps others out for another {} s, but too few nodes of the new set have it, because its \
+         holder has stopped renewing it; clients of the new set keep working. Repeat this step when that time is \
+         over, or free the lock with `redlock revoke --force` if its work has stopped",
+        remaining.as_secs() + 1
+    )]
+    #[non_exhaustive]
+    LongLock {
+        /// The name of the lock.
+        name: LockName,
+        /// How long it still keeps others out.
+        remaining: std::time::Duration,
+    },
     /// Too few nodes can be reached.
     #[error("too few nodes are ready for this step ({found} ready, {needed} needed): {}", list(nodes))]
     TooFew {
@@ -204,6 +219,7 @@ impl NodeSetChange {
             Refusal::StillServing(away) => {
                 Error::StillServing { nodes: away.into_iter().map(address).collect(), number: from }
             }
+            Refusal::LongKey { name, remaining } => Error::LongLock { name, remaining },
             Refusal::TooFew { needed, found } => Error::TooFew { needed, found, nodes },
             Refusal::OtherPlan(list) => Error::OtherPlan { number, nodes: list.addresses() },
             Refusal::OtherChange(set) => Error::OtherChange { number, nodes: addresses(set) },

@@ -6,6 +6,7 @@ mod fleet;
 mod holding;
 mod list;
 mod log;
+mod long_keys;
 mod readers;
 mod rounds;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub use fleet::{FleetView, NodeState};
 pub use holding::Holding;
 pub use list::ListError;
 pub(crate) use list::list;
+pub(crate) use long_keys::{LongKeys, lock_without_spare};
 pub(crate) use rounds::{inspect, inspect_all_nodes, inspect_with_rank, inspect_with_retries};
 
 /// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for

@@ -2,9 +2,9 @@
 //!
 //! A node expires keys by its own clock. If that clock is set forward, the node grants locks that
 //! somebody still holds. Only a comparison with our own clock and those of the other nodes can
-//! reveal it. Every lock that is held now was granted or extended within the longest TTL. Within
+//! reveal it. Every lock that is valid now was granted or extended within the longest TTL. Within
 //! that time, the offset `node time - our time` must not change by more than the drift allowance of
-//! a lock.
+//! a lock. Keys that outlast a validity are not covered: a step forward shortens them.
 //!
 //! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow
 //! reply would quarantine a healthy node. If we cannot tell which clock moved (for example, with

@@ -29,6 +29,16 @@ pub(crate) enum Content {
     Readers(Vec<Key>),
 }
 
+impl Content {
+    pub(crate) fn keys(&self) -> &[Key] {
+        match self {
+            Self::Writer(key) => std::slice::from_ref(key),
+            Self::Readers(keys) => keys,
+            Self::Unknown | Self::Vacant | Self::Anonymous => &[],
+        }
+    }
+}
+
 /// One node in a [`Snapshot`].
 #[derive(Debug, Clone)]
 pub(crate) struct NodeReply {
@@ -42,11 +52,7 @@ pub(crate) struct NodeReply {
 
 impl NodeReply {
     pub(crate) fn keys(&self) -> &[Key] {
-        match &self.content {
-            Content::Writer(key) => std::slice::from_ref(key),
-            Content::Readers(keys) => keys,
-            Content::Unknown | Content::Vacant | Content::Anonymous => &[],
-        }
+        self.content.keys()
     }
 
     /// The key of this owner, or its tombstone.

@@ -166,7 +166,7 @@ impl Readiness {
         }
         f.write_str(", or finish the change of the node set (`redlock nodes status`)")?;
 
-        // Suggest `init` only after the quarantines, when all forgotten locks have expired.
+        // Suggest `init` only after the quarantines, when no forgotten lock is valid any more.
         if self.granting() == 0 && self.obstacles.iter().all(Obstacle::is_quarantine_over) {
             f.write_str("; if every node has lost its data, stop all clients and then run `redlock init` (in Rust: `.init()`, once)")?;
         }

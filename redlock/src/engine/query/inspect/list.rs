@@ -16,7 +16,7 @@ use crate::node::{Cause, NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
 
 /// How many names are inspected concurrently.
-const MAX_CONCURRENT_INSPECTIONS: usize = 64;
+pub(super) const MAX_CONCURRENT_INSPECTIONS: usize = 64;
 
 /// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder
 /// is unknown.
@@ -143,7 +143,7 @@ async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<Loc
 
 /// Lists the lock names on one node. Retries if the node is not ready, which happens just after its
 /// marker has changed.
-async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
+pub(super) async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     for pause in RETRY_PAUSES {
         match driver.list(node).await {
             Err(error) if error.kind == NodeErrorKind::NotReady => {}

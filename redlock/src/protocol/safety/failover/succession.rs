@@ -23,7 +23,8 @@ use super::{Listing, MAX_REPLICAS};
 use crate::id::Instant;
 use crate::protections::Protections;
 
-/// The earliest instant for which a lock needs proof, if its request was sent at `sent`.
+/// The earliest instant for which a lock needs proof, if its request was sent at `sent`. A key
+/// that outlasts `max_ttl` needs a new proof, which covers as much of it as any proof can.
 pub(crate) fn proof_needed(sent: Instant, ttl: Duration, max_ttl: Duration) -> Instant {
     sent.saturating_sub(max_ttl.saturating_sub(ttl))
 }

@@ -16,7 +16,7 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use super::{RosterCopy, same_server};
-use crate::id::{Incarnation, Mark, MarkRequest, Members, MemoryStatus, NodeSetConfig, Stage};
+use crate::id::{Incarnation, LockName, Mark, MarkRequest, Members, MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
 use crate::protocol::safety::restart::{RestartGuard, most_frequent};
 pub(crate) use finish::Quarantines;
@@ -62,6 +62,8 @@ pub(crate) enum Refusal {
     AlreadyOpen,
     /// These unreachable nodes would go on serving the old set.
     StillServing(Vec<usize>),
+    /// This lock outlasts the wait, and too few nodes of the new set have it.
+    LongKey { name: LockName, remaining: Duration },
     /// The step needs more nodes that are reachable and in the right state.
     TooFew { needed: usize, found: usize },
     /// Another change has already planned a different list under the new set's number. Contains

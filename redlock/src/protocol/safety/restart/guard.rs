@@ -28,7 +28,7 @@ pub(crate) struct RestartGuard {
     /// The expected content of the markers. Its fleet id is used only if the nodes do not have one
     /// yet.
     pub(crate) wanted: NodeSetConfig,
-    /// The longest TTL plus its drift allowance. Every lock has ended after this time.
+    /// The longest TTL plus its drift allowance. Every validity has ended after this time.
     pub(crate) quarantine: Duration,
     pub(crate) protections: Protections,
 }

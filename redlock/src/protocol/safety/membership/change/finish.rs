@@ -19,7 +19,7 @@ pub(crate) struct Closure {
     /// Whether any old node was still serving clients of the old set when the wait for their locks
     /// began.
     was_serving: bool,
-    /// The time by which all locks of the old set have expired.
+    /// The time by which all validities of the old set have ended.
     pub(crate) ends: Instant,
 }
 
@@ -93,8 +93,8 @@ impl View<'_> {
         require(self.plan.before.blocking(), closed.len())?;
         self.validate_presence()?;
 
-        // No lock of the old set can be renewed from now on, so each ends within the length of a
-        // quarantine.
+        // No lock of the old set can be renewed from now on, so each validity ends within the
+        // length of a quarantine.
         let guard = &self.plan.new;
         let ends = if guard.protections.node_set_wait() { now.saturating_add(guard.quarantine) } else { now };
         Ok(Closure { closed, was_serving: self.serves_old_set(), ends })

@@ -1,0 +1,185 @@
+//! Locks whose keys outlast `maxExpiration`, on each store and during planned work on the nodes.
+
+use std::process::Command;
+use std::time::Duration;
+
+use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisSentinels};
+use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT, servers_with, steady_sentinels};
+
+use crate::support::{
+    Process, SHORT_TTL, Sandbox, at, client, eventually, finish, fleet, hidden, quick, redlock,
+};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Runs a command that gets SIGKILL, so that the lock `a` is left to expire.
+fn kill_holder(command: impl Fn(&[&str]) -> Command, delay: &str) {
+    let job = ["run", "-w", "20", "--takeover-delay", delay, "a", "sh", "-c", "kill -KILL $$"];
+    finish(command(&job)).exits(137);
+}
+
+/// Checks that a dead holder keeps others out for about this long.
+#[track_caller]
+fn assert_kept_for(command: impl Fn(&[&str]) -> Command, time: Duration) {
+    finish(command(&["run", "-n", "a", "true"])).exits(1);
+
+    let status = finish(command(&["status", "--json", "a"])).json();
+    let remaining = Duration::from_millis(status["locks"][0]["remaining_ms"].as_u64().unwrap());
+    assert!(remaining.abs_diff(time) < Duration::from_secs(60), "{status:#}");
+}
+
+fn assert_keeps_a_delay_of(days: u32, command: impl Fn(&[&str]) -> Command) {
+    kill_holder(&command, &format!("{days}d"));
+    assert_kept_for(&command, days * DAY);
+}
+
+#[test]
+fn redis_keeps_a_delay_of_days() {
+    let fleet = fleet(3);
+    assert_keeps_a_delay_of(364, |arguments| at(&fleet.urls(), arguments));
+}
+
+#[test]
+fn directory_keeps_a_delay_of_days() {
+    let sandbox = Sandbox::new();
+    assert_keeps_a_delay_of(364, |arguments| at(&[sandbox.nodes()], arguments));
+}
+
+#[test]
+fn master_behind_sentinels_keeps_a_delay_of_days() {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let sandbox = Sandbox::new();
+    let table = format!(
+        "[lock.redis]\nprefix = 'redlock'\naddrs = {:?}\nmasterName = '{}'\nexpiration = '10s'\n\
+         nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'\n\
+         username = 'locker'\npassword = 'pw'",
+        group.sentinel_addresses(),
+        RedisSentinels::MASTER_NAME,
+    );
+    for server in group.servers() {
+        server.command(&["ACL", "SETUSER", "locker", "on", ">pw", "~*", "+@all"]).unwrap();
+    }
+    let file = sandbox.write("lock.toml", &table);
+    let command = |arguments: &[&str]| {
+        let mut command = redlock(arguments);
+        command.env("REDLOCK_CONFIG", &file);
+        command
+    };
+
+    finish(command(&["init", "--yes"])).exits(0);
+    assert_keeps_a_delay_of(2, command);
+}
+
+#[test]
+fn memcached_keeps_up_to_30_days() {
+    let server = MemcachedServer::start().unwrap();
+    let command = |arguments: &[&str]| at(&[server.url()], arguments);
+    finish(command(&["init", "--yes"])).exits(0);
+
+    finish(command(&["run", "--takeover-delay", "30d", "a", "true"]))
+        .exits(78)
+        .reports("shorten them by 10s");
+
+    // The fencing counter must outlast the lock, and so the 30 days.
+    kill_holder(command, &format!("{}s", (30 * DAY).as_secs() - 10));
+    assert_kept_for(command, 30 * DAY);
+    let status = finish(command(&["status", "--json", "a"])).json();
+    assert!(status["locks"][0]["token"].is_u64(), "{status:#}");
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn etcd_keeps_a_delay_of_days() {
+    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
+    let command = |arguments: &[&str]| at(&[ensemble.url()], arguments);
+
+    finish(command(&["init", "--yes"])).exits(0);
+    assert_keeps_a_delay_of(364, command);
+}
+
+#[cfg(feature = "zookeeper")]
+#[test]
+fn zookeeper_keeps_the_delay_that_its_sessions_allow() {
+    let options = redlock::testing::servers::ZooKeeperEnsemble::options();
+    let ensemble = options.longest_session(Duration::from_secs(628)).start(1).unwrap();
+    let command = |arguments: &[&str]| at(&[ensemble.url()], arguments);
+    finish(command(&["init", "--yes"])).exits(0);
+
+    for (subcommand, delay) in [("run", "11m"), ("elect", "11m"), ("run", "300d")] {
+        finish(command(&[subcommand, "--takeover-delay", delay, "a", "true"]))
+            .exits(78)
+            .reports("can keep a lock for at most 610s")
+            .reports("raise maxSessionTimeout");
+    }
+
+    kill_holder(command, "10m");
+    assert_kept_for(command, Duration::from_secs(610));
+}
+
+/// Three nodes and a spare, with a short quarantine.
+fn start() -> (RedisFleet, Vec<String>) {
+    let fleet = RedisFleet::start(4).unwrap();
+    let urls = fleet.urls()[..3].to_vec();
+    finish(quick(&urls, &["init", "--yes"])).exits(0);
+    (fleet, urls)
+}
+
+/// Leaves the lock `a` to expire in ten minutes, on all nodes.
+fn leave_on_all(fleet: &RedisFleet, urls: &[String]) {
+    let locks = client(urls).max_ttl(SHORT_TTL).build_blocking().unwrap();
+    let guard = locks.lock("a").takeover_delay(Duration::from_secs(600)).acquire().unwrap();
+    eventually("all nodes have the lock", || servers_with(fleet, "redlock:a") == urls.len());
+    guard.let_expire();
+}
+
+/// Lets the time of the lock `a` pass.
+fn expire(fleet: &RedisFleet) {
+    for server in fleet.iter() {
+        server.command(&["PEXPIRE", "redlock:a", "1"]).unwrap();
+    }
+}
+
+#[test]
+fn rolling_restart_stops_before_it_frees_a_dead_holders_lock() {
+    let (fleet, urls) = start();
+    leave_on_all(&fleet, &urls);
+    finish(quick(&urls, &["wait"])).exits(0);
+
+    fleet.server(0).command(&["FLUSHALL"]).unwrap();
+    let mut waiting = Process::start(quick(&urls, &["wait"]));
+    waiting.wait_for_stderr("a node lacks the lock a");
+    finish(quick(&urls, &["wait", "--timeout", "0"])).exits(69).reports("Do not restart another node yet");
+    assert!(waiting.is_running());
+
+    expire(&fleet);
+    waiting.finish().exits(0);
+}
+
+#[test]
+fn change_of_the_nodes_stops_before_it_frees_a_dead_holders_lock() {
+    let (fleet, urls) = start();
+    leave_on_all(&fleet, &urls);
+    fleet.server(1).command(&["DEL", "redlock:a"]).unwrap();
+
+    let new = hidden(&fleet.server(3).url());
+    let replace = ["nodes", "replace", &fleet.server(0).address(), &new, "--yes"];
+    finish(quick(&urls, &replace)).exits(75);
+    finish(quick(&urls, &replace))
+        .exits(69)
+        .reports("the lock a keeps others out")
+        .reports("Repeat this step");
+
+    expire(&fleet);
+    finish(quick(&urls, &replace)).exits(75).prints("nodeSet = 2");
+}
+
+#[test]
+fn init_explains_a_lock_that_outlasts_its_holder() {
+    let (fleet, urls) = start();
+    leave_on_all(&fleet, &urls);
+
+    finish(quick(&urls, &["init", "--yes", "--max-ttl", "5s"]))
+        .exits(1)
+        .reports("`redlock list` shows for how long");
+    finish(quick(&urls, &["list"])).exits(0).prints("min");
+}

@@ -1,0 +1,162 @@
+//! Decides whether planned work on the nodes could free a lock whose keys outlast `maxExpiration`.
+//!
+//! A takeover delay or a long step leaves such *long keys*. A holder that renews restores them on
+//! every node, but nobody restores those of a dead holder, and no quarantine covers them. So a
+//! change of the node set and a rolling restart must not go on while they are on too few nodes.
+
+use std::time::Duration;
+
+use super::query::Content;
+use crate::id::OwnerId;
+use crate::protocol::Quorum;
+
+/// Keys whose remaining times differ by at most this much count as ending together. One request
+/// reaches the nodes at different times, and so does the read.
+const MAX_SKEW: Duration = Duration::from_secs(1);
+
+/// The owners whose key outlasts `max_ttl` on any of these nodes. A key without an expiry belongs
+/// to another program, and would never end.
+pub(crate) fn long_owners(nodes: &[Content], max_ttl: Duration) -> Vec<OwnerId> {
+    let mut owners = Vec::new();
+    for key in nodes.iter().flat_map(Content::keys) {
+        if key.remaining > Some(max_ttl) && !owners.contains(&key.owner) {
+            owners.push(key.owner);
+        }
+    }
+    owners
+}
+
+/// How long the owner's keys block the nodes of a new set, although no quorum of them keeps them
+/// for that time. Only keys on a quorum are sure to block the set after the next change too.
+pub(crate) fn time_without_quorum(owner: OwnerId, nodes: &[Content], quorum: Quorum) -> Option<Duration> {
+    time_on_fewer_than(quorum.size(), owner, nodes, quorum)
+}
+
+/// How long it takes until any one node may restart empty without freeing the owner's lock. The
+/// node's quarantine covers the last `max_ttl`.
+pub(crate) fn time_without_spare(
+    owner: OwnerId,
+    nodes: &[Content],
+    quorum: Quorum,
+    max_ttl: Duration,
+) -> Option<Duration> {
+    let with_spare = (quorum.blocking() + 1).min(quorum.nodes());
+    let time = time_on_fewer_than(with_spare, owner, nodes, quorum)?;
+
+    time.checked_sub(max_ttl)
+}
+
+/// How long the owner's keys may keep others out, unless `needed` nodes keep them for that long.
+fn time_on_fewer_than(needed: usize, owner: OwnerId, nodes: &[Content], quorum: Quorum) -> Option<Duration> {
+    let times: Vec<Option<Duration>> = nodes.iter().map(|node| remaining(owner, node)).collect();
+    let longest = times.iter().flatten().max().copied()?;
+
+    // An unknown node may have the key, but we cannot rely on it.
+    let blocks_for = time_on(quorum.blocking(), times.iter().map(|time| time.unwrap_or(longest)));
+    let is_kept_for = time_on(needed, times.iter().map(|time| time.unwrap_or_default()));
+
+    (blocks_for > is_kept_for.saturating_add(MAX_SKEW)).then_some(blocks_for)
+}
+
+/// The remaining time of the owner's key or tombstone on a node. `None` if it is unknown.
+fn remaining(owner: OwnerId, node: &Content) -> Option<Duration> {
+    if matches!(node, Content::Unknown | Content::Anonymous) {
+        return None;
+    }
+
+    let keys = node.keys().iter().filter(|key| key.owner.is_same_lease(owner));
+    Some(keys.filter_map(|key| key.remaining).max().unwrap_or_default())
+}
+
+/// How long at least `count` nodes keep a key, given its remaining time on each.
+fn time_on(count: usize, times: impl Iterator<Item = Duration>) -> Duration {
+    let mut times: Vec<Duration> = times.collect();
+    times.sort_unstable();
+
+    times.into_iter().rev().nth(count.saturating_sub(1)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::OwnerToken;
+    use crate::protocol::safety::query::Key;
+
+    const MAX_TTL: Duration = Duration::from_secs(30);
+    const TOKEN: OwnerToken = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
+    /// Stands for a node that has not replied.
+    const SILENT: u64 = u64::MAX;
+
+    fn key(owner: OwnerToken, seconds: u64) -> Key {
+        Key { owner: OwnerId::from(&owner), remaining: Some(Duration::from_secs(seconds)) }
+    }
+
+    fn nodes(seconds: &[u64]) -> Vec<Content> {
+        let content = |&seconds| match seconds {
+            0 => Content::Vacant,
+            SILENT => Content::Unknown,
+            _ => Content::Writer(key(TOKEN, seconds)),
+        };
+        seconds.iter().map(content).collect()
+    }
+
+    fn without_quorum(nodes: &[Content]) -> Option<u64> {
+        let quorum = Quorum::majority(nodes.len()).unwrap();
+        time_without_quorum(OwnerId::from(&TOKEN), nodes, quorum).map(|time| time.as_secs())
+    }
+
+    #[test]
+    fn key_that_blocks_a_set_needs_its_quorum() {
+        for (seconds, expected) in [
+            (&[600, 0][..], Some(600)),
+            (&[600, 600], None),
+            (&[600, 599], None),
+            (&[600, 5], Some(600)),
+            (&[600, 600, 0], None),
+            (&[600, 0, 0], None),
+            (&[600, 0, SILENT], Some(600)),
+            (&[600, 500, 0, 0], Some(500)),
+            (&[600, 600, 600, SILENT], None),
+            (&[0, SILENT], None),
+        ] {
+            assert_eq!(without_quorum(&nodes(seconds)), expected, "{seconds:?}");
+        }
+    }
+
+    #[test]
+    fn restart_needs_a_spare_key_or_a_quarantine_that_covers_the_rest() {
+        for (seconds, expected) in [
+            (&[600][..], None),
+            (&[600, 0], Some(570)),
+            (&[600, 600, 600], None),
+            (&[600, 600, 0], Some(570)),
+            (&[600, 600, SILENT], Some(570)),
+            (&[29, 29, 0], None),
+            (&[600, 0, 0], None),
+            (&[600, 600, 600, 600, 0], None),
+            (&[600, 600, 600, 0, 0], Some(570)),
+        ] {
+            let quorum = Quorum::majority(seconds.len()).unwrap();
+            let time = time_without_spare(OwnerId::from(&TOKEN), &nodes(seconds), quorum, MAX_TTL);
+            assert_eq!(time.map(|time| time.as_secs()), expected, "{seconds:?}");
+        }
+    }
+
+    #[test]
+    fn tombstone_counts_for_its_owner_and_another_reader_does_not() {
+        let other = key(OwnerToken::from_bytes([2; OwnerToken::BYTES]), 600);
+        let with = |second| [Content::Readers(vec![key(TOKEN, 600), other]), Content::Readers(vec![second])];
+
+        assert_eq!(without_quorum(&with(key(TOKEN.tombstone(), 600))), None);
+        assert_eq!(without_quorum(&with(other)), Some(600));
+    }
+
+    #[test]
+    fn only_keys_that_expire_after_max_ttl_are_long() {
+        let permanent = Content::Writer(Key { remaining: None, ..key(TOKEN, 0) });
+
+        assert_eq!(long_owners(&[permanent], MAX_TTL), []);
+        assert_eq!(long_owners(&nodes(&[30, 0]), MAX_TTL), []);
+        assert_eq!(long_owners(&nodes(&[31, 31]), MAX_TTL), [OwnerId::from(&TOKEN)]);
+    }
+}
