@@ -41,8 +41,11 @@ pub(crate) use exec::{Args as ExecArgs, exec};
 pub(crate) use front::{front, witness::witness};
 pub(crate) use keeper::job::{Job, program_name};
 pub(crate) use keeper::{
-    front_link::FrontLink, late_exit::delay_exit, lease::Lease, lifecycle::EndReason, run,
-    supervisor::Outcome,
+    front_link::FrontLink,
+    late_exit::{DelayedRelease, delay_exit},
+    lifecycle::EndReason,
+    run,
+    supervisor::{Ending, Outcome},
 };
 pub(crate) use options::{SignalArgs, margins::Margins};
 pub(crate) use signal_rule::Workload;

@@ -17,4 +17,6 @@ pub(crate) mod process_default;
 pub(crate) mod revoke;
 pub(crate) mod semaphore;
 pub(crate) mod step;
+mod stop;
+pub(crate) mod supervision;
 pub(crate) mod working;

@@ -52,7 +52,7 @@ pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, LockDurations, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
-#[cfg(feature = "etcd")]
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use finding::unreachable_advice;
 pub(crate) use finding::{Code, Detail};
 pub use finding::{Finding, Severity};

@@ -159,10 +159,22 @@ protections! {
     step_validity,
     /// An abandoned step delays the release for its stated time.
     step_delay,
+    /// An admitted step defers the cancellation of its work until its stated end.
+    step_finishes,
+    /// During a long step, every extension keeps the keys until the step's end.
+    long_step_keys,
+    /// A long step does not extend the validity beyond the longest TTL.
+    long_step_validity,
+    /// Work outside of a step is cancelled a margin before its validity ends.
+    cancel_at_margin,
+    /// A hold that ends within its stop margin keeps its keys for the remaining validity.
+    margin_delay,
     /// A revocation takes a name only from the owner that it was meant for.
     revoke_seen,
     /// The keys of a revoked holder stay on the nodes until its work has stopped.
     revoke_keeps_out,
+    /// A forced revocation releases its tombstones only after the holder's validity has ended.
+    revoke_wait,
     /// A vote counts only if the node belongs to the client's node set, or to the next one while
     /// that is open to the client.
     node_set_epoch,

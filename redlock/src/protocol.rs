@@ -20,6 +20,7 @@ pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub use safety::step::StepError;
+pub use safety::stop::StopReason;
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::caller::{Attempts, CallerKind};
 pub(crate) use waiting::failure::{AcquireVote, RoundFailure, classify_failure};

@@ -32,7 +32,7 @@ pub(crate) use acquisition::{AcquisitionSpan, Outcome, Purpose};
 pub(crate) use conflicts::{Conflict, ConflictLog, LongMargin};
 pub(crate) use durations::rounded;
 pub(crate) use elections::{CampaignFailure, ElectionMeters, TermEnd};
-pub(crate) use ends::{ReleaseEnd, RenewalEnd};
+pub(crate) use ends::{ReleaseEnd, RenewalEnd, StepEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
 pub(crate) use link::Link;
 pub(crate) use lock_log::{LockEvent, LockLog};

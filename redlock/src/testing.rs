@@ -43,13 +43,10 @@ pub fn mutex_around_user_code() -> Option<&'static std::panic::Location<'static>
     crate::env::mutex_checks::take_finding()
 }
 
-/// The lock behind a leadership.
-pub fn held_of(term: &crate::Term) -> crate::Held {
-    term.held.clone()
-}
-
-/// Whether the log and the metrics report a term that was resigned as a loss, because it could not
+/// Whether the log and the metrics report a hold that was released as a loss, because it could not
 /// be renewed.
-pub fn was_forced_to_resign(term: &crate::Term) -> bool {
-    !matches!(term.ending.end(None), crate::telemetry::TermEnd::Resigned)
+pub fn was_forced_to_end(held: &crate::Held) -> bool {
+    use crate::protocol::safety::stop::Verdict;
+
+    held.holds.iter().any(|hold| hold.work(|work, _| matches!(work.verdict(), Some(Verdict::Forced(_)))))
 }

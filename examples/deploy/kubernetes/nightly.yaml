@@ -30,8 +30,8 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
-          # This is longer than --stop-timeout, so that redlock can give the period back and release
-          # the lock.
+          # This is longer than --stop-timeout, so that redlock can record a success and release the
+          # lock.
           terminationGracePeriodSeconds: 15
           securityContext:
             runAsNonRoot: true

@@ -1,5 +1,5 @@
-//! Sends a daily report once, although three hosts try it. A failed run gives its period back, so
-//! the next host takes over.
+//! Sends a daily report once, although three hosts try it. Only a run that succeeds counts, so the
+//! next host takes over after a failure or a crash.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin once_per_period
@@ -24,13 +24,13 @@ async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(3)?;
     for host in ["web-1", "web-2", "web-3"] {
         let locks = Locks::builder().nodes(nodes.urls()).build().await?;
-        let report = locks.lock("daily-report").once_per(PERIOD).description(host);
+        let report = locks.lock("daily-report").once_per(PERIOD).retry_failed().description(host);
 
         match report.acquire().await {
             Ok(guard) => {
-                if let Err(error) = send_report(host) {
-                    println!("{host} has failed: {error}");
-                    guard.give_back_period().await?;
+                match send_report(host) {
+                    Ok(()) => guard.mark_succeeded().await?,
+                    Err(error) => println!("{host} has failed: {error}"),
                 }
                 guard.finish().await;
             }

@@ -3,12 +3,14 @@
 
 use redlock_testkit::markdown;
 
+mod child_process;
 mod clean_up;
 mod cut_off;
 #[path = "../../../tests/outside/tests/faults.rs"]
 mod faults;
 mod hang_up;
 mod migrating;
+mod migration;
 mod on_memcached;
 mod on_redis;
 mod paused_time;
@@ -24,9 +26,11 @@ mod without_server;
 const SOURCES: &str = concat!(
     include_str!("../../src/bin/first_lock.rs"),
     include_str!("../../../tests/outside/tests/faults.rs"),
+    include_str!("guide/child_process.rs"),
     include_str!("guide/clean_up.rs"),
     include_str!("guide/hang_up.rs"),
     include_str!("guide/migrating.rs"),
+    include_str!("guide/migration.rs"),
     include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),

@@ -15,9 +15,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::{
-    AcquireError, CampaignError, Election, Health, Leadership, LockName, Locks, ReleaseError, Term,
-};
+use redlock::{CampaignError, Election, Health, Leadership, LockName, Locks, ReleaseError, Term};
 use tokio::time::{sleep, timeout};
 
 use crate::duration;
@@ -28,14 +26,17 @@ use crate::names;
 use crate::permanent_key;
 use crate::shutdown;
 use crate::source::LockSource;
-use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{
+    self, DelayedRelease, EndReason, Ending, FrontLink, Job, Margins, Outcome, SignalArgs, Workload,
+};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
 pub(crate) use check::{CheckProcessArgs, run_check_process};
 use reporter::Reporter;
 
-/// The pause before the next campaign. After a resignation it lets another candidate win.
-const CAMPAIGN_PAUSE: Duration = Duration::from_secs(1);
+/// The shortest time between a term or a failed campaign and the next campaign, so that a command
+/// that keeps failing is not restarted in a tight loop.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two checks of the client's health.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// In how many such checks in a row the nodes may refuse the settings of a candidate.
@@ -246,24 +247,16 @@ impl Args {
 
             match front.unless_interrupted(|| campaign_unless_refused(election)).await?? {
                 Ok(leadership) => {
-                    let term = leadership.term();
                     let next = self.lead(locks, election, leadership, reporter, margins, front).await?;
                     if let ControlFlow::Break(code) = next {
                         return Ok(code);
                     }
-
-                    // The others get their turn only when the keys are gone.
-                    if term.kept_until().is_some() {
-                        reporter.set(State::Standby);
-                        front.report_standby();
-                        front.unless_interrupted(|| term.keys_gone()).await?;
-                    }
                 }
-                Err(error) if is_temporary(&error) => {}
-                Err(error) => return Err(to_cli_error(error)),
+                Err(error) if error.needs_people() => return Err(to_cli_error(error)),
+                Err(_) => {}
             }
 
-            front.unless_interrupted(|| sleep(CAMPAIGN_PAUSE)).await?;
+            front.unless_interrupted(|| sleep(RESTART_DELAY)).await?;
         }
     }
 
@@ -287,7 +280,7 @@ impl Args {
 
         // After slow replies, too little validity may be left for the command. A renewal restores
         // it.
-        if !margins.allow_start(leadership.remaining()) && leadership.verify().await.is_err() {
+        if !margins.allow_start(leadership.remaining()) && leadership.extend().await.is_err() {
             front.warn("the leadership could not be renewed; the command was not started");
             return Ok(ControlFlow::Continue(()));
         }
@@ -302,36 +295,46 @@ impl Args {
         // record that afterwards.
         reporter.set_used_priority(self.priority.get());
         let watch = self.watch_health(election, &leadership, reporter);
-        let outcome = supervise::run(&job, Lease::Term(&leadership.term()), margins, front, watch).await?;
+        let outcome = supervise::run(&job, &leadership, margins, front, watch).await?;
         self.settle_priority(&outcome, reporter, front);
 
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
-        if outcome.has_survivors {
-            // A new command would run beside the processes of the old one.
-            leadership.let_expire();
-            self.report_expiry(front);
-            return Ok(ControlFlow::Break(exit::TRY_LATER.into()));
-        }
-        if outcome.was_cut_short {
-            leadership.mark_cut_short();
+        match outcome.ending {
+            Ending::Release => {}
+            Ending::CutShort => leadership.mark_cut_short(),
+            Ending::Expire => {
+                // A new command would run beside the processes of the old one.
+                leadership.let_expire();
+                self.report_expiry(front);
+                return Ok(ControlFlow::Break(exit::TRY_LATER.into()));
+            }
         }
 
+        let outage = leadership.renewal_error();
         let resigned = unless_client_fails(election, leadership.resign()).await?;
-        match &resigned {
-            Err(ReleaseError::Unconfirmed { .. }) => front.warn_if_unconfirmed(&resigned),
+        let delayed = DelayedRelease::of(&leadership, None);
+        match (&resigned, &delayed) {
+            (_, Some(delayed)) => delayed.report(outage.as_ref(), self.verbose, front),
+            (Err(ReleaseError::Unconfirmed { .. }), _) => front.warn_if_unconfirmed(&resigned),
             _ if leadership.kept_until().is_some() => self.report_expiry(front),
-            Err(error) if self.verbose => front.info(error.to_string()),
-            Ok(()) if self.verbose => front.info("resigned"),
+            (Err(error), _) if self.verbose => front.info(error.to_string()),
+            (Ok(()), _) if self.verbose => front.info("resigned"),
             _ => {}
         }
 
         let next = self.next_action(&outcome, &resigned, reporter.is_stalled());
+        if next.is_break()
+            && let Some(delayed) = delayed
+        {
+            delayed.wait(front).await;
+        }
+
         let could_win_again = !locks.has_wait_queue() && leadership.kept_until().is_some();
         if next.is_break() && outcome.is_broken() && could_win_again {
             // A liveness probe would end the wait of a process that reports a failed check.
             let failure = reporter.replace(State::Standby);
-            supervise::delay_exit(Lease::Term(&leadership), front).await;
+            supervise::delay_exit(&leadership, front).await;
             reporter.set(failure);
         }
         Ok(next)
@@ -439,16 +442,6 @@ async fn unless_client_fails<T>(
         why = client_failure(election) => Err(CliError::Internal(why)),
         result = request => Ok(result),
     }
-}
-
-/// Whether the next campaign may succeed without an operator.
-fn is_temporary(error: &CampaignError) -> bool {
-    let CampaignError::Acquire(error) = error else { return false };
-    let needs_operator = error.readiness().is_some_and(|readiness| readiness.needs_people());
-    matches!(
-        error,
-        AcquireError::Busy { .. } | AcquireError::Unavailable { .. } | AcquireError::Overloaded { .. }
-    ) && !needs_operator
 }
 
 fn to_cli_error(error: CampaignError) -> CliError {

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use redlock::{BuildError, LockName, Locks, RevokeError};
 use tokio::task::JoinSet;
 
-use crate::duration::whole_seconds;
+use crate::duration::readable;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
@@ -25,7 +25,7 @@ use crate::{names, output, permits};
 ///
 /// On a shared lock, all current readers are revoked. New readers can still join.
 ///
-/// A dead holder's lock expires by itself, and revoking does not speed that up.
+/// A dead holder's lock expires by itself, and only --force speeds that up.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.
@@ -33,6 +33,7 @@ Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or RED
 Examples:
   redlock revoke nightly
   redlock revoke --slot 2 import
+  redlock revoke --force migration
 
 Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder uses another library, which cannot be notified, 64 usage, \
 69 too few nodes can revoke the lock or confirm its end, 75 it was revoked but has not ended yet, \
@@ -43,6 +44,15 @@ pub(crate) struct Args {
     /// Revoke the semaphore permit in this slot; `redlock list` shows the slots
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32)))]
     slot: Option<u32>,
+    /// Free the lock after maxExpiration, even within a long step or takeover delay; make sure
+    /// first that the holder's work has stopped
+    ///
+    /// The holder is revoked as usual. redlock then waits for maxExpiration (30 s by default),
+    /// which no validity exceeds, and frees the lock. Redis and memcached with the restart guard
+    /// store that value. On other stores, pass the holder's configuration, and its --ttl if that
+    /// is longer.
+    #[arg(long)]
+    force: bool,
     /// The name of the lock
     #[arg(value_name = "NAME")]
     name: OsString,
@@ -65,22 +75,29 @@ impl Args {
 
         // The holder is read only for the messages.
         let holding = locks.look(&name).await.ok().and_then(|view| view.holder());
-        if let Some(holding) = &holding {
+        let can_revoke = locks.nodes().iter().all(|node| node.abilities().can_revoke);
+        if let Some(holding) = &holding
+            && can_revoke
+        {
             let whom = if holding.readers > 1 { "them" } else { "it" };
             log::info(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
         }
+        if self.force && can_revoke {
+            log::info(format_args!(
+                "waiting for up to maxExpiration ({}) before removing any keys of the lock",
+                readable(locks.max_ttl())
+            ));
+        }
 
-        match locks.revoke(&name).await {
+        let revoked = if self.force { locks.force_revoke(&name).await } else { locks.revoke(&name).await };
+        match revoked {
             Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
                 output::line("revoked: these readers no longer hold the lock, but new ones may have joined");
             }
             Ok(Some(_)) => output::line("revoked: the lock has ended"),
             Ok(None) => self.report_no_holder(&locks, &name).await?,
-            Err(error @ RevokeError::TooLong { remaining, .. }) => {
-                log::warn(format_args!(
-                    "{error}; to wait until it expires, add --ttl {}",
-                    whole_seconds(remaining)
-                ));
+            Err(error @ RevokeError::TooLong { .. }) => {
+                log::warn(error);
                 return Ok(exit::TRY_LATER.into());
             }
             Err(error) => return Err(to_cli_error(error)),

@@ -12,7 +12,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use redlock::{
-    AcquireError, BuildError, Held, Instant, LockGuard, LockName, Locks, LocksBuilder, Permit, ReleaseError,
+    AcquireError, BuildError, Held, Instant, LockGuard, LockName, LockState, Locks, LocksBuilder, LostReason,
+    Permit, ReleaseError,
 };
 
 use crate::duration;
@@ -23,7 +24,9 @@ use crate::parse::Lenient;
 use crate::shutdown;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::start;
-use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{
+    self, DelayedRelease, EndReason, Ending, FrontLink, Job, Margins, Outcome, SignalArgs, Workload,
+};
 use crate::telemetry::{TelemetryArgs, warnings};
 
 /// Run a command while holding a lock
@@ -359,7 +362,7 @@ impl Args {
 
         let mut lock = locks.lock(name.as_bytes()).description(program).hold_at_least(min_hold);
         if let Some(period) = self.once_per {
-            lock = lock.once_per(period);
+            lock = self.retry.apply(lock.once_per(period));
         }
         if self.shared {
             lock = lock.shared();
@@ -401,24 +404,29 @@ impl Args {
         margins: Margins,
         front: &mut FrontLink,
     ) -> Result<(u8, Result<(), ReleaseError>), CliError> {
+        let min_hold_end = self.at_least.map(|time| Instant::now().saturating_add(time));
         let job = async |front: &mut FrontLink| self.run_job(locks, &guard, margins, front).await;
-        let outcome = unstarted::keep_due(&guard, &self.command_line(), front, job).await;
-        self.retry.give_back_if_failed(&guard, &outcome, front, self.verbose).await;
-        let outcome = outcome?;
+        let outcome = unstarted::keep_due(&guard, &self.command_line(), front, job).await?;
 
-        if outcome.has_survivors {
-            return Ok((self.let_expire(guard, &outcome, front), Ok(())));
-        }
-        if outcome.was_cut_short {
-            guard.mark_cut_short();
+        // In an outage, recording a success can outlast the validity. The command has ended by
+        // then.
+        let was_valid = guard.is_valid();
+        self.retry.record(&guard, &outcome, front, self.verbose).await;
+        let has_expired_since = was_valid && guard.state() == LockState::Lost(LostReason::Expired);
+
+        match outcome.ending {
+            Ending::Release => {}
+            Ending::CutShort => guard.mark_cut_short(),
+            Ending::Expire => return Ok((self.let_expire(guard, &outcome, front), Ok(()))),
         }
 
         let held = guard.held();
+        let outage = guard.renewal_error();
         let released = guard.release().await;
-        if is_uncounted_loss(&outcome, &released) {
-            counters::count_expiry();
-        }
-        if self.verbose
+        if let Some(delayed) = DelayedRelease::of(&held, min_hold_end) {
+            delayed.report(outage.as_ref(), self.verbose, front);
+            delayed.wait(front).await;
+        } else if self.verbose
             && let Some(text) = self.describe_end(&held, &outcome, &released)
         {
             front.info(text);
@@ -427,12 +435,12 @@ impl Args {
         // Only a caller that waits and runs without a limit is a service with standbys.
         let is_service = self.waits_forever() && self.max_time.is_none_or(|limit| limit.is_zero());
         if outcome.is_broken() && is_service && !locks.has_wait_queue() {
-            supervise::delay_exit(Lease::Lock(&held), front).await;
+            supervise::delay_exit(&held, front).await;
         }
 
         let code = match (outcome.reason, &released) {
             // Another holder may have had the lock while the command still ran.
-            (EndReason::Normal, Err(error @ ReleaseError::NotHeld { .. })) => {
+            (EndReason::Normal, Err(error @ ReleaseError::NotHeld { .. })) if !has_expired_since => {
                 log::warn(error);
                 exit::TRY_LATER
             }
@@ -445,11 +453,6 @@ impl Args {
     /// Leaves the keys on the nodes, because processes of the command are still running. Returns
     /// the exit code.
     fn let_expire(&self, guard: LockGuard, outcome: &Outcome, front: &mut FrontLink) -> u8 {
-        // The library counts only a lock that it has lost.
-        if outcome.was_cut_off && guard.is_valid() {
-            counters::count_expiry();
-        }
-
         guard.let_expire();
         if self.verbose {
             front.info("the lock is left to expire");
@@ -479,7 +482,7 @@ impl Args {
         job.leaves_services = self.close;
         // Zero is no limit, as for timeout(1).
         job.max_time = self.max_time.filter(|limit| !limit.is_zero());
-        Ok(supervise::run(&job, Lease::Lock(&guard.held()), margins, front, std::future::pending()).await?)
+        Ok(supervise::run(&job, guard, margins, front, std::future::pending()).await?)
     }
 
     fn describe_hold(&self, guard: &LockGuard) -> String {
@@ -504,7 +507,8 @@ impl Args {
         released: &Result<(), ReleaseError>,
     ) -> Option<String> {
         let held_for = Instant::now().saturating_since(held.acquired_at());
-        let is_only_min_hold = !outcome.was_cut_short && self.at_least.is_some_and(|time| held_for < time);
+        let is_only_min_hold =
+            outcome.ending == Ending::Release && self.at_least.is_some_and(|time| held_for < time);
         if !is_only_min_hold && held.kept_until().is_some() {
             return Some("the lock is left to expire".to_owned());
         }
@@ -514,18 +518,5 @@ impl Args {
 
         let whom = if self.shared { "writers" } else { "others" };
         Some(format!("released; {whom} are kept out until {time:?} after the start"))
-    }
-}
-
-/// Whether an outage has stopped the command while its lock was still valid.
-fn is_uncounted_loss(outcome: &Outcome, released: &Result<(), ReleaseError>) -> bool {
-    if outcome.reason != EndReason::LockLost(None) {
-        return false;
-    }
-
-    match released {
-        // The nodes are back, the lock is left to expire, or it has only reached its renewLimit.
-        Ok(()) => outcome.was_cut_off,
-        Err(error) => matches!(error, ReleaseError::Unconfirmed { .. }),
     }
 }

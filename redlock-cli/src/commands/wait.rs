@@ -169,7 +169,8 @@ async fn await_long_locks(client: &Locks, started: Instant, limit: Duration) -> 
         let obstacle = match client.lock_without_spare_node().await {
             Ok(None) => return Ok(()),
             Ok(Some((name, time))) => format!(
-                "a node lacks the lock {}, so another restart within {} could free it early",
+                "only some nodes have the lock {}, so another restart within {} could free it early or block \
+                 it (`redlock revoke --force` removes it, but also stops whoever holds the lock now)",
                 readable_name(&name),
                 readable(time)
             ),

@@ -10,7 +10,6 @@ mod history;
 pub(super) mod job;
 mod job_control;
 pub(super) mod late_exit;
-pub(super) mod lease;
 pub(super) mod lifecycle;
 mod recipients;
 mod stop;
@@ -19,7 +18,7 @@ mod tree;
 
 use std::io;
 
-use redlock::Instant;
+use redlock::{Held, Instant};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
@@ -30,19 +29,18 @@ use front_link::FrontLink;
 use history::History;
 use job::Job;
 use job_control::JobControl;
-use lease::Lease;
 use lifecycle::{Event, Lifecycle, LockPhase, POLL_INTERVAL};
 use stop::Stage;
 use supervisor::{Outcome, Supervisor};
 
-/// Runs a command under a lease, until it and everything that it has started have ended. Stops it
+/// Runs a command under a lock, until it and everything that it has started have ended. Stops it
 /// when `watch` completes with a reason. `watch` is dropped as soon as the command ends or gets a
 /// request to stop.
 ///
 /// Not cancel safe: if the future is dropped, the command runs on until this process ends.
 pub(crate) async fn run(
     job: &Job,
-    lease: Lease<'_>,
+    held: &Held,
     margins: Margins,
     front: &mut FrontLink,
     watch: impl Future<Output = String>,
@@ -50,13 +48,13 @@ pub(crate) async fn run(
     let mut watch = Some(Box::pin(watch));
     let mut children = signal(SignalKind::child())?;
 
-    let (mut job_control, tree) = JobControl::start(job, lease.token(), front)?;
+    let (mut job_control, tree) = JobControl::start(job, held.fencing_token(), front)?;
     system::track_group(Some(tree.command));
     front.send(&ToFront::Started(tree.command.as_raw_pid()));
 
     let lifecycle = Lifecycle::new(job, margins, front.stop_timeout, Instant::now());
     let history = History::default();
-    let mut supervisor = Supervisor { lease, front, lifecycle, history, tree, was_cut_off: false };
+    let mut supervisor = Supervisor { held, front, lifecycle, history, tree };
 
     loop {
         let has_children = descendants::reap(WaitOptions::UNTRACED, |child, status| {
@@ -70,7 +68,7 @@ pub(crate) async fn run(
             return Ok(supervisor.finish());
         }
 
-        if let Some(deadline) = supervisor.lifecycle.front_deadline(lease.validity()) {
+        if let Some(deadline) = supervisor.lifecycle.front_deadline(supervisor.validity()) {
             supervisor.front.set_until(deadline);
         }
         // A command that has ended in time must reach no limit while its last reports arrive.
@@ -91,14 +89,14 @@ pub(crate) async fn run(
             pause = pause.min(POLL_INTERVAL);
         }
 
-        // The events of the lease come first, so that no flood of signals can delay them.
+        // The events of the lock come first, so that no flood of signals can delay them.
         tokio::select! {
             biased;
-            reason = lease.lost(), if lifecycle.lock != LockPhase::Lost => supervisor.handle(Event::Lost(reason)),
-            () = lease.at_risk(margins.kill), if has_processes && lifecycle.lock == LockPhase::Held => {
+            reason = held.lost(), if lifecycle.lock != LockPhase::Lost => supervisor.handle(Event::Lost(reason)),
+            () = held.at_risk(margins.kill), if has_processes && lifecycle.lock == LockPhase::Held => {
                 supervisor.handle(Event::KillMargin);
             }
-            () = lease.at_risk(margins.terminate()), if has_processes && lifecycle.awaits_stop_margin() => {
+            () = held.at_risk(margins.terminate()), if has_processes && lifecycle.awaits_stop_margin() => {
                 supervisor.handle(Event::StopMargin);
             }
 

@@ -147,12 +147,36 @@ fn rolling_restart_stops_before_it_frees_a_dead_holders_lock() {
 
     fleet.server(0).command(&["FLUSHALL"]).unwrap();
     let mut waiting = Process::start(quick(&urls, &["wait"]));
-    waiting.wait_for_stderr("a node lacks the lock a");
+    waiting.wait_for_stderr("only some nodes have the lock a");
     finish(quick(&urls, &["wait", "--timeout", "0"])).exits(69).reports("Do not restart another node yet");
     assert!(waiting.is_running());
 
     expire(&fleet);
     waiting.finish().exits(0);
+}
+
+#[test]
+fn rolling_restart_stops_at_a_key_that_a_release_has_missed() {
+    let (fleet, urls) = start();
+    leave_on_all(&fleet, &urls);
+    for node in [1, 2] {
+        fleet.server(node).command(&["DEL", "redlock:a"]).unwrap();
+    }
+    finish(quick(&urls, &["wait", "--timeout", "0"])).exits(69).reports("`redlock revoke --force`");
+
+    finish(quick(&urls, &["revoke", "--force", "a"])).exits(0);
+    assert_eq!(servers_with(&fleet, "redlock:a"), 0);
+    finish(quick(&urls, &["wait", "--timeout", "0"])).exits(0);
+}
+
+#[test]
+fn key_of_another_program_delays_no_restart() {
+    let (fleet, urls) = start();
+    for node in [0, 1] {
+        fleet.server(node).command(&["SET", "redlock:cache", "value", "EX", "3600"]).unwrap();
+    }
+
+    finish(quick(&urls, &["wait", "--timeout", "0"])).exits(0);
 }
 
 #[test]
@@ -167,9 +191,12 @@ fn change_of_the_nodes_stops_before_it_frees_a_dead_holders_lock() {
     finish(quick(&urls, &replace))
         .exits(69)
         .reports("the lock a keeps others out")
-        .reports("Repeat this step");
+        .reports("Repeat this step")
+        .reports("revoke --force");
 
-    expire(&fleet);
+    finish(quick(&urls[1..], &["revoke", "--force", "--node-set", "1", "a"]))
+        .exits(0)
+        .prints("revoked: the lock has ended");
     finish(quick(&urls, &replace)).exits(75).prints("nodeSet = 2");
 }
 
@@ -182,4 +209,16 @@ fn init_explains_a_lock_that_outlasts_its_holder() {
         .exits(1)
         .reports("`redlock list` shows for how long");
     finish(quick(&urls, &["list"])).exits(0).prints("min");
+}
+
+#[test]
+fn long_delay_does_not_prolong_the_minimum_hold_time() {
+    let fleet = fleet(1);
+    let command = |arguments: &[&str]| at(&fleet.urls(), arguments);
+
+    let started = std::time::Instant::now();
+    finish(command(&["run", "-v", "--at-least", "3s", "--takeover-delay", "1h", "a", "true"])).exits(0);
+
+    finish(command(&["run", "-n", "a", "true"])).exits(0);
+    assert!(started.elapsed() >= Duration::from_secs(3));
 }

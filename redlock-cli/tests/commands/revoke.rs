@@ -1,9 +1,9 @@
 //! `redlock revoke` on real servers.
 
-use redlock::testing::servers::ZooKeeperEnsemble;
+use redlock::testing::servers::{RedisFleet, ZooKeeperEnsemble};
 
 use crate::processes::is_alive;
-use crate::support::{Process, at, finish, fleet, on};
+use crate::support::{Process, at, finish, fleet, on, quick};
 
 #[test]
 fn revoked_command_ends_and_the_next_runs() {
@@ -35,6 +35,29 @@ fn stubborn_command_is_killed_before_the_next_runs() {
     });
     assert!(slot.is_some() && !is_alive(pid));
     deaf.finish().exits(75);
+}
+
+#[test]
+fn advice_to_force_frees_a_long_lock_and_a_long_permit() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let call = |words: &[&[&str]]| quick(&fleet.urls(), &words.concat());
+    finish(call(&[&["init", "--yes"]])).exits(0);
+
+    for (slots, slot) in [(&[][..], &[][..]), (&["--slots", "1"], &["--slot", "0"])] {
+        let mut holder =
+            Process::start(call(&[&["run"], slots, &["a", "sh", "-c", "echo; exec sleep 1000"]]));
+        holder.line();
+        let key = &fleet.server(0).lock_keys().unwrap()[0];
+        fleet.server(0).command(&["PEXPIRE", key, "3600000"]).unwrap();
+
+        finish(call(&[&["revoke"], slot, &["a"]])).exits(75).reports("revoke --force");
+        finish(call(&[&["revoke", "--force"], slot, &["a"]]))
+            .exits(0)
+            .reports("waiting for up to maxExpiration (4")
+            .prints("revoked: the lock has ended\n");
+        holder.finish().exits(75);
+        finish(call(&[&["run", "-w", "30"], slots, &["a", "true"]])).exits(0);
+    }
 }
 
 #[test]

@@ -103,6 +103,14 @@ impl Locks {
         block_on(self.inner.revoke(name.as_ref()))
     }
 
+    /// As [`Locks::force_revoke`](crate::Locks::force_revoke); blocks until the lock has ended.
+    ///
+    /// # Errors
+    /// As [`Locks::force_revoke`](crate::Locks::force_revoke).
+    pub fn force_revoke(&self, name: impl AsRef<[u8]>) -> Result<Option<Holding>, RevokeError> {
+        block_on(self.inner.force_revoke(name.as_ref()))
+    }
+
     /// The same locks with the async API, for functions that take [`Locks`](crate::Locks).
     pub fn as_async(&self) -> &crate::Locks {
         &self.inner
@@ -188,6 +196,16 @@ impl Lock {
         Self { inner: self.inner.renew_at_most(limit) }
     }
 
+    /// As [`Lock::stop_margin`](crate::Lock::stop_margin).
+    pub fn stop_margin(self, margin: Duration) -> Self {
+        Self { inner: self.inner.stop_margin(margin) }
+    }
+
+    /// As [`Lock::handoff`](crate::Lock::handoff).
+    pub fn handoff(self, limit: u32) -> Self {
+        Self { inner: self.inner.handoff(limit) }
+    }
+
     /// As [`Lock::takeover_delay`](crate::Lock::takeover_delay).
     pub fn takeover_delay(self, delay: Duration) -> Self {
         Self { inner: self.inner.takeover_delay(delay) }
@@ -201,6 +219,11 @@ impl Lock {
     /// As [`crate::Lock::once_per`].
     pub fn once_per(self, period: Duration) -> Self {
         Self { inner: self.inner.once_per(period) }
+    }
+
+    /// As [`crate::Lock::retry_failed`].
+    pub fn retry_failed(self) -> Self {
+        Self { inner: self.inner.retry_failed() }
     }
 
     /// As [`crate::Lock::reset_period`].
@@ -293,6 +316,14 @@ impl LockGuard {
     /// As [`Held::give_back_period`].
     pub fn give_back_period(&self) -> Result<(), crate::PeriodError> {
         block_on(self.inner.give_back_period())
+    }
+
+    /// As [`Held::mark_succeeded`]; blocks until a majority has confirmed.
+    ///
+    /// # Errors
+    /// As [`Held::mark_succeeded`].
+    pub fn mark_succeeded(&self) -> Result<(), crate::PeriodError> {
+        block_on(self.inner.mark_succeeded())
     }
 
     /// As [`Held::lost`]; blocks until the lock is lost or released.

@@ -84,7 +84,7 @@ pub(crate) use node_config::backend_of;
 ///
 /// | settings | result | remedy |
 /// |---|---|---|
-/// | `stop_margin` above half of the TTL | Warning. A margin of about two thirds of the TTL or more would stop a healthy leader, so it is reduced to at most half of the TTL | A TTL of twice the margin |
+/// | `stop_margin` above half of the TTL | Warning. A margin of about two thirds of the TTL or more would stop a healthy holder, so it is reduced to at most half of the TTL | A TTL of twice the margin |
 /// | `at_risk` with a margin of about two thirds of the TTL or more | Warning. `at_risk` completes even though renewals succeed | A TTL of twice the margin |
 /// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for individual locks |
 /// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |

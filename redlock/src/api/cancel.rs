@@ -1,8 +1,7 @@
-//! Polls a caller's work, and cancels it at its deadline. Every `run` goes through here, so they
-//! all drop their work before their lock ends.
+//! Polls a caller's work, and cancels it when the lease says so. Every `run` goes through here, so
+//! they all drop their work before their lock ends.
 
 use std::cell::Cell;
-use std::future::pending;
 use std::pin::{Pin, pin};
 
 use futures::future::{Either, select};
@@ -10,6 +9,7 @@ use tokio::task::unconstrained;
 
 use crate::api::error::RunError;
 use crate::api::guard::LockGuard;
+use crate::protocol::safety::stop::Cutoff;
 use crate::{LockState, LostReason, ReleaseError};
 
 thread_local! {
@@ -39,42 +39,40 @@ impl Drop for CuttingShort {
     }
 }
 
-/// The decision to drop work that has not finished.
-pub(crate) struct Cancellation<R> {
-    pub(crate) reason: R,
-    /// Whether the cause is a loss, a lack of validity or a stall, and not a requested stop.
-    pub(crate) cuts_short: bool,
-}
-
-/// Returns the output of `work`, or the reason of `deadline` if it completes first. Either way, the
-/// work has been dropped by then, and it is never polled after the deadline.
+/// Returns the output of `work`, or the cutoff if that comes first. Either way, the work has been
+/// dropped by then, and it is never polled after the cutoff.
 ///
 /// The work is boxed, so that it does not enlarge the futures around it.
-pub(crate) async fn run_until<R, W: Future>(
-    deadline: impl Future<Output = Cancellation<R>>,
+pub(crate) async fn run_until<W: Future>(
+    cutoff: impl Future<Output = Cutoff>,
     work: Pin<Box<W>>,
-) -> Result<W::Output, R> {
+) -> Result<W::Output, Cutoff> {
     // Once a task has used up tokio's cooperative budget, tokio's primitives report that they are
-    // pending. That would hide the deadline from work that can continue without them.
-    let deadline = pin!(unconstrained(deadline));
+    // pending. That would hide the cutoff from work that can continue without them.
+    let cutoff = pin!(unconstrained(cutoff));
 
     // `select` polls its first future first.
-    match select(deadline, work).await {
-        Either::Left((Cancellation { reason, cuts_short }, work)) => {
-            let _scope = cuts_short.then(CuttingShort::begin);
+    match select(cutoff, work).await {
+        Either::Left((cutoff, work)) => {
+            let _scope = matches!(cutoff, Cutoff::Fault(_)).then(CuttingShort::begin);
             drop(work);
-            Err(reason)
+            Err(cutoff)
         }
         Either::Right((output, _)) => Ok(output),
     }
 }
 
-/// Runs `work` under a lock, and cancels it if the lock is lost before it finishes.
+/// Runs `work` under a lock, and cancels it if the lock is lost or about to expire.
 pub(crate) async fn run_under<W: Future>(
     mut guard: LockGuard,
     work: Pin<Box<W>>,
 ) -> Result<W::Output, RunError> {
-    let output = run_until(cut_short_at_loss(&guard), work).await.map_err(RunError::Lost)?;
+    let output = match run_until(guard.cutoff(), work).await {
+        Ok(output) => output,
+        Err(Cutoff::Fault(reason)) => return Err(RunError::Lost(reason)),
+        // Only a leader has a grace, whose end leaves a lock to expire for this reason.
+        Err(Cutoff::Grace(_)) => return Err(RunError::Lost(LostReason::Stalled)),
+    };
 
     // Work that finishes after the loss must not count as a success.
     if let LockState::Lost(reason) = guard.state() {
@@ -88,14 +86,4 @@ pub(crate) async fn run_under<W: Future>(
         return Err(RunError::Lost(LostReason::Missing));
     }
     Ok(output)
-}
-
-/// Waits for a loss, and records that it cuts the work short. Doing so before the work is dropped
-/// also covers a destructor that panics.
-async fn cut_short_at_loss(guard: &LockGuard) -> Cancellation<LostReason> {
-    // Nothing releases the lock while its guard is borrowed.
-    let Some(reason) = guard.lost().await else { return pending().await };
-
-    guard.mark_cut_short();
-    Cancellation { reason, cuts_short: true }
 }

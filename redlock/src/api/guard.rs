@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, join_all, select_all, try_join_all};
 use smallvec::{SmallVec, smallvec};
 
 use crate::api::cancel::is_cutting_short;
+use crate::api::election::Announcement;
 use crate::api::error::AcquireError;
 use crate::api::lock::conflicts::warn_of_risk_margin;
 use crate::compact::{precompiled, shareable};
@@ -21,10 +22,16 @@ use crate::id::{FencingToken, Instant, LockName, Ttl};
 use crate::node::LockMode;
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Length, Outcome};
+use crate::protocol::safety::stop::{Cutoff, Report};
 use crate::telemetry::{LockEvent, events};
 
 /// A view of a held lock that is cheap to clone. It does not renew or release the lock, which is
 /// the job of the [`LockGuard`].
+///
+/// Every kind of holder has one: guards, permits and a leader's [`Term`](crate::Term) dereference
+/// to it, and [`run`](crate::Lock::run) passes it to the work. Wrap each side effect in a
+/// [`step`](Held::step) or a [`long_step`](Held::long_step), and await
+/// [`stop_requested`](Held::stop_requested) if the work needs to clean up.
 #[derive(Clone)]
 pub struct Held {
     /// Usually a single hold. While [groups change](crate::LockGroups::changing), a lock may have
@@ -32,6 +39,8 @@ pub struct Held {
     pub(crate) holds: SmallVec<[Hold; 1]>,
     /// The start of the lock's period in each group. `None` or empty if the lock has no period.
     starts: Option<Arc<[Start]>>,
+    /// The text that a leader stores with its lock. `None` for other holders.
+    pub(super) announcement: Option<Arc<Announcement>>,
 }
 
 impl Held {
@@ -42,7 +51,7 @@ impl Held {
     }
 
     /// Creates a future for each hold, and returns the output of the first one that completes.
-    async fn first_of<'a, F: Future + Unpin>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
+    pub(super) async fn first_of<'a, F: Future + Unpin>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
         select_all(self.holds.iter().map(of)).await.0
     }
 
@@ -152,7 +161,11 @@ impl Held {
     }
 
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or
-    /// when the lock is lost or released. This is the signal to stop working.
+    /// when the lock is lost or released. [`stop_requested`](Held::stop_requested) does the same
+    /// with the lock's own margin, and also covers the other reasons to stop.
+    ///
+    /// After this call, [`run`](crate::Lock::run) expects a clean-up. It cancels the work when a
+    /// quarter of `margin` is left, or a quarter of the stop margin if that is less.
     ///
     /// Use at most half of the TTL. If the margin is so long that even a healthy lock reaches it,
     /// the warning "settings conflict" is logged.
@@ -160,7 +173,9 @@ impl Held {
     /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
     pub async fn at_risk(&self, margin: Duration) {
         warn_of_risk_margin(self, margin);
+        self.report(Report::CleanUp(margin));
         self.first_of(|hold| hold.at_risk(margin)).await;
+        self.report(Report::ToldOfRisk);
     }
 
     /// If the lock is lost or its guard is gone, but its keys still keep others out, returns the
@@ -194,14 +209,6 @@ impl Held {
         self.holds[0].lease.now()
     }
 
-    /// Stops renewing the lock permanently, because the holder's work has stalled. The current
-    /// validity is unchanged.
-    pub(crate) fn stall(&self) {
-        for hold in &self.holds {
-            hold.lease.handle(Event::Stall);
-        }
-    }
-
     /// Waits for a loss in one group, and ends the leases in the other once no work token is left.
     /// They would otherwise be renewed for as long as the lost guard exists.
     async fn spread_loss(self) {
@@ -231,13 +238,13 @@ impl Held {
     ///
     /// # Errors
     /// * [`ExtendError::Failed`] leaves everything unchanged, including [`Held::valid_until`].
-    /// * [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held.
-    ///   An extension never brings it back.
+    /// * [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held,
+    ///   or that its leader has stalled. An extension never brings it back.
     pub async fn extend(&self) -> Result<Instant, ExtendError> {
         let ends = join_all(self.holds.iter().map(|hold| hold.extend(Length::FullTtl))).await;
 
         // The lock is valid only while all of its holds are.
-        let mut earliest = Instant::from_nanos(u64::MAX);
+        let mut earliest = Instant::NEVER;
         for end in ends {
             earliest = earliest.min(end?);
         }
@@ -250,7 +257,8 @@ impl Held {
     /// extended only if less than half of its TTL is left, as by [`extend`](Held::extend).
     ///
     /// A request that is delayed on its way to a node can bring back an earlier text there, until
-    /// the next renewal.
+    /// the next renewal. For a leader, this changes the text of
+    /// [`Election::description`](crate::Election::description), and keeps the proclaimed value.
     ///
     /// Cancel safe, as [`extend`](Held::extend). If the future is dropped, some nodes may show the
     /// new text; all of them do after the next renewal.
@@ -259,6 +267,14 @@ impl Held {
     /// As [`extend`](Held::extend). After [`ExtendError::Failed`] the next renewal tries again.
     pub async fn describe(&self, text: impl Into<Arc<str>>) -> Result<(), ExtendError> {
         let text = text.into();
+        match &self.announcement {
+            Some(announcement) => announcement.describe(self, &text).await,
+            None => self.store_description(text).await,
+        }
+    }
+
+    /// Stores this text with the lock on the nodes.
+    pub(super) async fn store_description(&self, text: Arc<str>) -> Result<(), ExtendError> {
         let results = join_all(self.holds.iter().map(|hold| hold.describe(Arc::clone(&text)))).await;
         results.into_iter().collect()
     }
@@ -272,6 +288,9 @@ impl Held {
     /// to call after the lock was lost, and can be repeated. It usually takes one round to the
     /// nodes.
     ///
+    /// With [`retry_failed`](crate::Lock::retry_failed), it only undoes an earlier
+    /// [`mark_succeeded`](Held::mark_succeeded), which cannot be repeated after that.
+    ///
     /// Cancel safe: if the future is dropped, the period may or may not have ended.
     ///
     /// # Errors
@@ -279,6 +298,28 @@ impl Held {
     /// Call this again, or [`reset_period`](crate::Lock::reset_period) after the release.
     pub async fn give_back_period(&self) -> Result<(), PeriodError> {
         period::give_back(self.starts.as_deref().unwrap_or_default()).await
+    }
+
+    /// Records that a job with [`retry_failed`](crate::Lock::retry_failed) has succeeded, so that
+    /// others skip it for the rest of its period. Call it before releasing the lock, or else the
+    /// next caller may run the job again. It does nothing without that option. If several locks
+    /// were acquired together, each guard marks only its own job.
+    ///
+    /// It is safe to call after the lock was lost, and can be repeated. If a later holder has
+    /// recorded or reset a period by then, that one counts, and this call still succeeds.
+    ///
+    /// It usually takes one round to the nodes. In an outage or a planned Sentinel failover, it
+    /// keeps trying for half of the [remaining](Held::remaining) validity.
+    ///
+    /// Cancel safe: if the future is dropped, the success may or may not be recorded.
+    ///
+    /// # Errors
+    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The job may run again, unless you
+    /// repeat this call in time.
+    pub async fn mark_succeeded(&self) -> Result<(), PeriodError> {
+        // Leave the caller time to handle the error before the lock is lost.
+        let patience = self.remaining() / 2;
+        period::mark_succeeded(self.starts.as_deref().unwrap_or_default(), patience).await
     }
 }
 
@@ -309,11 +350,12 @@ impl fmt::Debug for Held {
 /// its work has stopped. Otherwise others wait until its keys expire.
 ///
 /// With a [takeover delay](crate::Lock::takeover_delay), the lock is left to expire instead of
-/// being released if its latest renewal has failed, or after
+/// being released if its renewals are failing, or after
 /// [`mark_cut_short`](LockGuard::mark_cut_short).
 ///
 /// A [step](crate::Step) or a [work token](crate::Working) defers all three kinds of release until
-/// its work has ended.
+/// its work has ended. Within the [stop margin](crate::Lock::stop_margin), they are deferred until
+/// the validity has ended. A guard never cancels your work.
 ///
 /// Bind the guard to a name: `let _ = lock.acquire().await?` drops it immediately, which releases
 /// the lock. A guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or
@@ -385,7 +427,7 @@ impl Ownership {
 impl LockGuard {
     pub(crate) fn new(lease: Box<LeaseGuard>, hold: Hold) -> Self {
         Self {
-            held: Held { holds: smallvec![hold], starts: None },
+            held: Held { holds: smallvec![hold], starts: None, announcement: None },
             leases: smallvec![Ownership::Owned(lease)],
         }
     }
@@ -585,13 +627,13 @@ impl LockGuard {
     }
 
     /// Records that the work was interrupted, so its requests may still be in flight. Call it if
-    /// you cancel the work yourself because of a fault. [`run`](crate::Lock::run) does so when the
-    /// lock is lost.
+    /// you cancel the work yourself because of a fault. [`run`](crate::Lock::run) does so when it
+    /// cancels the work.
     ///
     /// The lock stays held until the guard is dropped or released. If it has a
     /// [takeover delay](crate::Lock::takeover_delay), it is then left to expire, as by
-    /// [`let_expire`](LockGuard::let_expire). Without a delay, this call has no effect. It does not
-    /// block.
+    /// [`let_expire`](LockGuard::let_expire). If renewals were failing, logs and metrics count the
+    /// end as a loss. It does not block.
     pub fn mark_cut_short(&self) {
         self.record_ending(Event::CutShort);
     }
@@ -599,9 +641,37 @@ impl LockGuard {
     /// Applies an outage in one group of nodes to the other group too. Each lease knows only its
     /// own renewals, and the next holder may need only one of the groups.
     fn share_outage(&self) {
-        if self.leases.len() > 1 && self.renewal_error().is_some() {
+        if self.leases.len() < 2 {
+            return;
+        }
+
+        let left_of_margin = self.holds().filter_map(Hold::left_of_margin).min();
+        if let Some(left) = left_of_margin {
+            self.record_ending(Event::AbandonStep(left));
+        }
+        if self.renewal_error().is_some() || (left_of_margin.is_some() && self.is_renewed()) {
             self.mark_cut_short();
         }
+    }
+
+    /// Completes when the work must be cancelled. The caller must then drop it without polling it
+    /// again.
+    pub(crate) fn cutoff(&self) -> BoxFuture<'_, Cutoff> {
+        if let [hold] = &self.held.holds[..] {
+            return hold.cutoff();
+        }
+
+        Box::pin(async move {
+            // Only one group has decided, but the work is cut short for both.
+            let cutoff = self.first_of(Hold::cutoff).await;
+            self.mark_cut_short();
+            cutoff
+        })
+    }
+
+    /// Records that the leader's work has ended, and whether it has failed.
+    pub(crate) fn end_work(&self, has_failed: bool) {
+        self.record_ending(Event::EndWork { has_failed });
     }
 
     fn record_ending(&self, event: Event) {

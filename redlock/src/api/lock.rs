@@ -78,6 +78,8 @@ pub struct Lock {
     max_retries: Option<u32>,
     wait_limit: Option<Duration>,
     renew_limit: Option<Duration>,
+    /// `None` for a quarter of the TTL.
+    stop_margin: Option<Duration>,
     /// How many times the lock may be handed over within this process. `None` uses the setting of
     /// its `Locks`.
     handoff: Option<u32>,
@@ -87,6 +89,8 @@ pub struct Lock {
     at_least: Option<Duration>,
     /// The minimum time between two starts of the job.
     once_per: Option<Duration>,
+    /// Whether the period counts only once the job has succeeded.
+    retries_failed: bool,
     /// An election candidate's priority in the nodes' wait queue.
     priority: u64,
     purpose: Purpose,
@@ -128,10 +132,12 @@ impl Lock {
             max_retries: None,
             wait_limit: None,
             renew_limit: None,
+            stop_margin: None,
             handoff: None,
             takeover_delay: Duration::ZERO,
             at_least: None,
             once_per: None,
+            retries_failed: false,
             priority: 0,
             purpose: Purpose::Lock,
             kind: LockKind::Exclusive,
@@ -161,6 +167,10 @@ impl Lock {
     #[doc(alias = "lease")]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.with(|lock| lock.ttl = ttl)
+    }
+
+    pub(crate) fn wait_limit(&self) -> Option<Duration> {
+        self.wait_limit
     }
 
     /// Subtracts the time of an earlier wait from the wait limit.
@@ -209,12 +219,37 @@ impl Lock {
     /// The longest time for which the guard renews the lock, counted from when the caller gets it.
     /// No limit by default. Use it to bound work that may hang.
     ///
-    /// After this time the validity runs out within a TTL, and the lock is lost with
+    /// After this time the validity runs out within a TTL, or within `max_ttl` after a long step.
+    /// The lock is then lost with
     /// [`LostReason::RenewLimit`](crate::LostReason::RenewLimit). The limit applies only to
-    /// automatic renewals: [`Held::extend`] and [`Held::describe`] still extend the lock.
+    /// automatic renewals: [`Held::extend`] and [`Held::describe`] still extend the lock. A
+    /// [long step](Held::long_step) that began before the limit is renewed until its stated end.
     #[doc(alias = "watchdog")]
     pub fn renew_at_most(self, limit: Duration) -> Self {
         self.with(|lock| lock.renew_limit = Some(limit))
+    }
+
+    /// How long before the end of the validity the work must stop when renewals are failing. The
+    /// default is a quarter of the TTL. Requests that the work has already sent can land in this
+    /// time, before another holder can begin.
+    ///
+    /// Once only the margin is left:
+    ///
+    /// * [`Held::stop_requested`] completes, and no [step](Held::step) starts.
+    /// * [`run`](Lock::run) cancels the work, but lets an admitted step finish. Work that has asked
+    ///   for the request to stop has a clean-up, and gets three quarters of the margin for it.
+    /// * A hold that ends keeps its keys for the rest of its validity. Logs and metrics count that
+    ///   as a loss.
+    ///
+    /// A renewal that succeeds withdraws the request. A longer margin stops the work sooner in an
+    /// outage. With a margin of zero, `run` cancels the work only when the lock is lost.
+    ///
+    /// Set the margin to 1.5 times the duration of your clean-up, and the [TTL](Lock::ttl) to 4
+    /// times that duration. With a margin above half of the TTL, the first acquisition logs the
+    /// warning "settings conflict". A margin of about two thirds of the TTL or more would stop a
+    /// healthy holder before its renewal, so it is reduced to at most half of the TTL.
+    pub fn stop_margin(self, margin: Duration) -> Self {
+        self.with(|lock| lock.stop_margin = Some(margin))
     }
 
     /// How many times the lock may be handed to the next waiter in this process before it is
@@ -226,8 +261,8 @@ impl Lock {
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a
-    /// release, because the holder died, hung or was cut off. Use it for a job that is too long for
-    /// a [`step`](Held::step). The default is
+    /// release, because the holder died, hung or was cut off. Use it for work that is not done in
+    /// [steps](Held::step), such as a job without a known duration. The default is
     /// [`LocksBuilder::takeover_delay`](crate::LocksBuilder::takeover_delay), or none.
     ///
     /// The delay gives the holder's in-flight work time to finish. If the protected resource can
@@ -247,8 +282,9 @@ impl Lock {
     /// The delay also applies to work that is cut short. The keys are then left to expire, so
     /// others wait for at least the remaining validity and the delay. Work counts as cut short if:
     ///
-    /// * [`run`](Lock::run) cancels it because the lock is lost. That includes any guard or `run`
-    ///   with a delay that is dropped along with it.
+    /// * [`run`](Lock::run) cancels it because the lock is lost, or is about to be. That includes
+    ///   any guard or `run` with a delay that is dropped along with it.
+    /// * It ends within the [stop margin](Lock::stop_margin) because renewals are late.
     /// * It ends, for whatever reason, while the lock's latest renewal has failed. A failed
     ///   minority of the nodes does not count, and neither does a failure before a successful
     ///   renewal. A failed [`extend`](Held::extend) or [`describe`](Held::describe) does count,
@@ -262,9 +298,9 @@ impl Lock {
     /// inner one, or call [`mark_cut_short`](LockGuard::mark_cut_short) on the guard that remains.
     ///
     /// A renewal that still hangs has not failed yet, so also call `mark_cut_short` if you stop
-    /// because of [`at_risk`](Held::at_risk). While [groups change](crate::LockGroups::changing),
-    /// an outage in one group counts for the other if it exists when the guard ends, even if a work
-    /// token ends later.
+    /// before the stop margin because of [`at_risk`](Held::at_risk). While
+    /// [groups change](crate::LockGroups::changing), an outage in one group counts for the other if
+    /// it exists when the guard ends, even if a work token ends later.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }
@@ -295,7 +331,9 @@ impl Lock {
     /// Use [`try_acquire`](Lock::try_acquire) or a short [`wait_at_most`](Lock::wait_at_most),
     /// because a caller that waited longer would run the job again. The minimum hold time is sent
     /// to the nodes when the lock is acquired, so it applies even if the process is killed. Others
-    /// may be kept out for up to a TTL and the takeover delay longer. If the nodes reply slowly,
+    /// may be kept out for up to a TTL and the takeover delay longer. After a long step, or with a
+    /// delay beyond `max_ttl`, the lock is instead released in the background when the minimum hold
+    /// time ends, so await [`shutdown`](crate::Locks::shutdown) before you exit. If the nodes reply slowly,
     /// the time can be shorter by up to one round trip. The validity is still based on the TTL, and
     /// the lock is renewed as long as the guard exists. The lock is not
     /// [handed over](Lock::handoff).
@@ -341,7 +379,8 @@ impl Lock {
     /// The period is measured from the job's start, so make it shorter than the schedule: 20 hours
     /// for a daily job. A job that fails or is killed still consumes its period, unless it
     /// [gives it back](crate::Held::give_back_period) or somebody calls
-    /// [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled removes its
+    /// [`reset_period`](Lock::reset_period). To count only a job that has succeeded, add
+    /// [`retry_failed`](Lock::retry_failed). An acquisition that fails or is cancelled removes its
     /// record of the start, if it can still reach the nodes.
     ///
     /// This guarantee is weaker than the lock's: the job can start again if every node that replies
@@ -375,6 +414,49 @@ impl Lock {
     #[doc(alias = "throttle")]
     pub fn once_per(self, period: Duration) -> Self {
         self.with(|lock| lock.once_per = Some(period))
+    }
+
+    /// Lets the period of [`once_per`](Lock::once_per) count only once the job has called
+    /// [`mark_succeeded`](Held::mark_succeeded). After any other end, even the death of its
+    /// machine, the next caller runs the job again. It has no effect without `once_per`.
+    ///
+    /// ```
+    /// # #[cfg(feature = "memory")]
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let locks = redlock::Locks::builder().memory().build().await?;
+    /// # async fn send_report() -> std::io::Result<()> { Ok(()) }
+    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600)).retry_failed();
+    /// if let Some(guard) = nightly.try_acquire().await? {
+    ///     send_report().await?;
+    ///     guard.mark_succeeded().await?;
+    ///     guard.finish().await;
+    /// }
+    /// assert!(nightly.try_acquire().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "memory"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// **The job must be safe to repeat,** because it can die between its work and that call.
+    /// Nothing reruns it by itself: either let other callers wait with [`acquire`](Lock::acquire),
+    /// or schedule a second attempt.
+    ///
+    /// # Special cases
+    /// | case | result |
+    /// |---|---|
+    /// | The job is running | Its lock keeps others out. [`Locks::period`](crate::Locks::period) shows no period yet |
+    /// | The job outlasts its period | The period counts from the job's start, so the job is due again at once |
+    /// | Other callers do not use this option | Each respects the periods of the others. Their starts count even if they fail |
+    /// | `acquire_all`, `acquire_each` | Each guard marks its own success. A name that is given twice is retried unless one request has a period without this option |
+    /// | Groups change | The success is recorded in both groups |
+    /// | The node set changes | A client with the list from before a finished change cannot record its success |
+    /// | `hold_at_least` | A retry waits for the minimum hold time |
+    /// | Nodes restart empty | A recorded success is copied back like any other period |
+    pub fn retry_failed(self) -> Self {
+        self.with(|lock| lock.retries_failed = true)
     }
 
     /// Takes the lock as a reader: together with other readers, but never with a writer. A writer
@@ -605,17 +687,19 @@ impl Lock {
         })
     }
 
-    /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, the future
-    /// of the work is dropped, which cancels it at its current await point.
+    /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, or only
+    /// its [stop margin](Lock::stop_margin) is left, the future of the work is dropped, which
+    /// cancels it at its current await point. An admitted [step](Held::step) may finish unless the
+    /// lock is lost, and work that awaits [`Held::stop_requested`] gets time to clean up.
     ///
     /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the
     /// work panics, the lock is released. The work's future is always dropped before the release,
-    /// so its destructors run under the lock. If a loss cancels the work and the lock has a
+    /// so its destructors run under the lock. If `run` cancels the work and the lock has a
     /// [takeover delay](Lock::takeover_delay), the lock is left to expire instead.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them.
     /// Nor are requests that it has sent. Do such work in [steps](Held::step), which keep the lock
-    /// until their effects have landed. Give a longer job a token from [`Held::working`].
+    /// until their effects have landed.
     ///
     /// Returns once a majority of the nodes has confirmed the release. An unconfirmed release is
     /// not an error.
@@ -625,10 +709,10 @@ impl Lock {
     ///
     /// # Errors
     /// * [`RunError::Acquire`] if the lock was not acquired.
-    /// * [`RunError::Lost`] if the lock was known to be lost before the work had ended, or if the
-    ///   release finds that its keys were deleted, replaced or revoked. In the second case the work
-    ///   has finished, and its output is dropped. A release that is skipped or deferred, as for a
-    ///   handoff, cannot find that.
+    /// * [`RunError::Lost`] if the work was cancelled, if the lock was known to be lost before the
+    ///   work had ended, or if the release finds that its keys were deleted, replaced or revoked.
+    ///   In the last case the work has finished, and its output is dropped. A release that is
+    ///   skipped or deferred, as for a handoff, cannot find that.
     pub fn run<T, F, W>(&self, work: F) -> impl Future<Output = Result<T, RunError>> + use<T, F, W>
     where
         F: FnOnce(Held) -> W,

@@ -4,8 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
-
 use crate::api::builder::LocksBuilder;
 use crate::api::election::Election;
 use crate::api::election::feeds::Feeds;
@@ -18,7 +16,7 @@ use crate::engine::fleet::readiness::{Obstacle, Readiness};
 use crate::engine::fleet::voting::preflight::{Criteria, Report};
 use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::query::inspect::{Holding, ListError, LockView, lock_without_spare};
-use crate::engine::revoke::revoke;
+use crate::engine::revoke::{force_revoke, revoke};
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::{InvalidName, LockName};
@@ -283,12 +281,13 @@ impl Locks {
         async move { period::refill(&client.driver, &nodes).await }
     }
 
-    /// Returns a lock that could end early if one more node restarted empty, and how long that
-    /// remains so. Call it between two restarts, as `redlock wait` does.
+    /// Returns a lock that one more restart could free early or block, and how long that remains
+    /// so. Call it between two restarts, as `redlock wait` does.
     ///
     /// Such a lock outlasts [`max_ttl`](Locks::max_ttl), as with a long
     /// [takeover delay](Lock::takeover_delay), and some nodes lack it. A holder that is alive
-    /// restores it with its next renewal.
+    /// restores it with its next renewal. If nodes have missed its release,
+    /// [`force_revoke`](Locks::force_revoke) removes their keys.
     ///
     /// This scans all keys of each Redis. It finds only locks with this client's prefix, and none
     /// with a single node, on memcached, or without the Redis permission `+scan`.
@@ -316,7 +315,8 @@ impl Locks {
     ///
     /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
     ///
-    /// Revoking does not free a dead holder's lock any sooner. ZooKeeper does not support it.
+    /// Revoking does not free a dead holder's lock any sooner: see
+    /// [`force_revoke`](Locks::force_revoke). ZooKeeper supports neither.
     ///
     /// Cancel safe: if the future is dropped, the holder may or may not lose the lock.
     ///
@@ -335,6 +335,45 @@ impl Locks {
         }
     }
 
+    /// As [`revoke`](Locks::revoke), but frees the lock once the holder's validity has ended, even
+    /// if a long step, a [takeover delay](Lock::takeover_delay) or a minimum hold time would keep
+    /// others out for longer. **Call it only if you know that the work has stopped,** including any
+    /// statement or request that it has sent.
+    ///
+    /// The nodes do not know the validity, so this waits for the longest possible one:
+    /// [`max_ttl`](crate::LocksBuilder::max_ttl) and its drift allowance, a little over 30 s by
+    /// default. It returns sooner if the lock expires first.
+    ///
+    /// Redis and memcached with the restart guard store `max_ttl`. **On other stores, give this
+    /// client the holder's `max_ttl`,** or a TTL that is as long as the holder's. With a smaller
+    /// one, the lock can be freed while that holder still considers it valid.
+    ///
+    /// # Special cases
+    /// | case | result |
+    /// |---|---|
+    /// | The lock was revoked before, or an earlier call was interrupted | The whole wait begins again. If somebody else has got the lock since, that holder is revoked |
+    /// | A node restarts, or misses a query | The wait begins again for that node. After about four waits, the call fails with [`RevokeError::Unconfirmed`] |
+    /// | A minority of the nodes cannot be reached | The lock is freed, but those nodes refuse it until their keys expire. A later call removes those keys, even if it returns `None` |
+    /// | Nodes have missed the release of a long step or takeover delay | The call removes their keys after the same wait, and returns `None` if nobody holds the lock. If such a node restarts or misses a query, it fails with [`RevokeError::Unconfirmed`] |
+    ///
+    /// Cancel safe: if the future is dropped, the holder may or may not lose the lock, and the lock
+    /// may stay taken.
+    ///
+    /// # Errors
+    /// As [`revoke`](Locks::revoke), but never [`RevokeError::TooLong`].
+    pub fn force_revoke<N: AsRef<[u8]>>(
+        &self,
+        name: N,
+    ) -> impl Future<Output = Result<Option<Holding>, RevokeError>> + Send + use<N> {
+        let client = Arc::clone(&self.client);
+        let name = LockName::new(name);
+
+        async move {
+            let name = name?;
+            force_revoke(&client, name.clone()).await.map_err(|failure| RevokeError::new(name, failure))
+        }
+    }
+
     /// Stops acquiring, and waits until all guards are dropped and all releases are done, but for
     /// at most `timeout`. A node that is down gets half a second plus a few round trips to
     /// reconnect, counted from its first failed request or probe. After that, the shutdown stops
@@ -347,18 +386,18 @@ impl Locks {
     ///
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no
     /// longer renewed, unless their holders call [`extend`](crate::Held::extend) or a method like
-    /// it. They stay valid until their `valid_until`, then report the loss, and their locks expire
+    /// it, or are in a [long step](crate::Held::long_step). They stay valid until their `valid_until`, then report the loss, and their locks expire
     /// on the nodes. A lock is never released while its guard is open, because the holder may still
     /// be acting. A [step](crate::Step) or a [work token](crate::Working) counts as an open guard,
     /// so choose a timeout that outlasts its work. The shutdown also waits for a release that an
     /// abandoned step delays, and for a [copy of the period records](Locks::copy_periods) that this
     /// client has begun in the background.
     ///
-    /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
-    /// [`Election::run`](crate::Election::run) returns when their work has ended. The work's future
-    /// is dropped after the election's [`grace`](crate::Election::grace), even if `timeout` is
-    /// longer. Holders of ordinary locks are not told to stop, so cancel any endless work of theirs
-    /// first.
+    /// Leaders are told to stop at once ([`Held::stop_requested`](crate::Held::stop_requested)).
+    /// [`Election::run`](crate::Election::run) returns when their work has ended. An admitted step
+    /// may finish. The work's future is then dropped after the election's
+    /// [`grace`](crate::Election::grace), even if `timeout` is longer. Holders of ordinary locks
+    /// are not told to stop, so cancel any endless work of theirs first.
     ///
     /// This applies to all clones and cannot be undone. If several shutdowns wait at once, the
     /// first one that returns stops the renewals for all of them. Cancel safe: if the future is
@@ -395,12 +434,6 @@ impl Locks {
     /// Completes once this client no longer accepts acquisitions.
     pub(crate) async fn closed(&self) {
         self.client.closed().await;
-    }
-
-    /// Receives `true` once [`shutdown`](Locks::shutdown) was called. The receiver does not keep
-    /// these locks alive.
-    pub(crate) fn watch_shutdown(&self) -> watch::Receiver<bool> {
-        self.client.shutdown.subscribe()
     }
 
     /// Whether both are clones of the same `Locks`.

@@ -61,8 +61,10 @@ pub enum RevokeError {
     },
     /// The lock was revoked, but the call does not wait for it to end. That would take more than a
     /// minute, and more than three times this client's [TTL](crate::LocksBuilder::ttl).
-    #[error("{name} was revoked, but stays taken for another {}: it has a long TTL or a minimum hold time, \
-         which a revocation never shortens", Seconds(*remaining))]
+    /// [`force_revoke`](crate::Locks::force_revoke) frees the lock sooner, and never returns this.
+    #[error("{name} was revoked, but stays taken for another {}: it has a long step, takeover delay, TTL \
+         or minimum hold time; if its work has stopped, free it sooner with force_revoke (revoke --force) and the \
+         holder's configuration", Seconds(*remaining))]
     TooLong {
         /// The lock.
         name: LockName,

@@ -72,6 +72,11 @@ impl Semaphore {
         Self { lock: self.lock.renew_at_most(limit) }
     }
 
+    /// As [`Lock::stop_margin`].
+    pub fn stop_margin(self, margin: Duration) -> Self {
+        Self { lock: self.lock.stop_margin(margin) }
+    }
+
     /// As [`Lock::takeover_delay`].
     pub fn takeover_delay(self, delay: Duration) -> Self {
         Self { lock: self.lock.takeover_delay(delay) }

@@ -8,11 +8,10 @@ use crate::api::guard::Held;
 use crate::engine::hold::lease::Hold;
 use crate::engine::hold::work::{Origin, Work};
 use crate::id::{Instant, LockName};
-use crate::protocol::LostReason;
 
-/// Keeps a lock for a long job in another thread or task. Created by [`Held::working`] or
-/// [`Term::working`](crate::Term::working). For work that takes at most half of the TTL, use
-/// [`Held::step`], which also protects it in an outage.
+/// Keeps a lock for work in another thread or task that cannot be a step: a job without a known
+/// duration, or a clean-up after a request to stop. Created by [`Held::working`]. For other work,
+/// use [`Held::step`] or [`Held::long_step`], which also protect it in an outage.
 ///
 /// Dropping a future does not stop a thread or task that it has spawned. Move a token into that
 /// thread or task, and bind it to a name:
@@ -43,11 +42,25 @@ use crate::protocol::LostReason;
 /// * [`Locks::shutdown`](crate::Locks::shutdown) waits for the token and counts it as an open
 ///   guard, even after a loss.
 /// * If the lock is lost, its keys stay on the nodes unless they expire.
-/// * A leadership has [further rules](crate::Term::working).
 ///
 /// A token cannot prevent a loss, or interrupt its job. Set a
 /// [takeover delay](crate::Lock::takeover_delay) as long as the job, which keeps other clients out
 /// during an outage, and protect your data with the [fencing token](Held::fencing_token).
+///
+/// # Leaders
+/// A leader gets no token once it has stalled, or once its [grace](crate::Election::grace) has
+/// passed, even if that is the default grace. While a token outlasts the leader's work:
+///
+/// * The leadership is not resigned, and its `Election` does not campaign again.
+///   [Heartbeats](crate::Term::heartbeat) are still due.
+/// * If you have set a grace and it passes after a request to step down, the leadership is left to
+///   expire, and is lost as [`Stalled`](crate::LostReason::Stalled). The default grace of
+///   `keep_running` does not affect existing tokens.
+/// * After a TTL, [`health`](crate::Election::health) becomes [`Stalled`](crate::Health::Stalled).
+///   However, the candidate stays healthy while a [shutdown](crate::Locks::shutdown) is waiting, or
+///   while a grace that you have set is running.
+/// * After a loss, `health` is [`Overdue`](crate::Health::Overdue), and the
+///   [overrun hook](crate::Election::on_overrun) is called.
 ///
 /// # Tokens that live too long
 /// Renewal stops only at a limit that you have set:
@@ -65,66 +78,29 @@ pub struct Working {
 }
 
 impl Held {
-    /// Returns a token that keeps the lock while a long job runs in another thread or task: see
-    /// [`Working`]. For work that takes at most half of the TTL, use [`step`](Held::step), which
-    /// also protects it in an outage.
+    /// Returns a token that keeps the lock while work runs in another thread or task: see
+    /// [`Working`]. If you know how long the work can take, use [`step`](Held::step) or
+    /// [`long_step`](Held::long_step), which also protect it in an outage.
     ///
-    /// Returns `None` once the lock is lost or released. The work must not start in
-    /// that case.
+    /// Returns `None` once the lock is lost or released. The work must not start in that case.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     #[track_caller]
     pub fn working(&self) -> Option<Working> {
+        self.working_at(Location::caller())
+    }
+
+    /// As [`working`](Held::working), for a caller at this location.
+    pub(super) fn working_at(&self, taken_at: &'static Location<'static>) -> Option<Working> {
         let work: Vec<_> = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
 
         // Only the first hold records the origin, so a lock in two groups of nodes logs one
         // warning.
-        let origin = Origin::record(&work[0], Location::caller());
+        let origin = Origin::record(&work[0], taken_at);
         Some(Working { name: self.name().clone(), _origin: origin, _work: work })
     }
 
-    /// Completes when spawned work should stop: with the reason if the lock was lost, or with
-    /// `None` if its guard was dropped, released or left to expire. With
-    /// [`Lock::run`](crate::Lock::run), the guard is gone once the work's future returns, panics or
-    /// is cancelled.
-    ///
-    /// Unlike [`lost`](Held::lost), this also completes while a [work token](Working) keeps the
-    /// lock. The work can then finish under the lock, and drop its token.
-    ///
-    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the guard, and does not request a
-    /// stop. To stop before the lock is lost when renewals are failing, also await
-    /// [`at_risk`](Held::at_risk).
-    ///
-    /// Cancel safe and level-triggered: a request to stop is never withdrawn.
-    pub async fn stop_requested(&self) -> Option<LostReason> {
-        tokio::select! {
-            biased;
-            reason = self.lost() => reason,
-            () = self.left_to_tokens() => None,
-        }
-    }
-
-    /// Whether the lock was lost or its guard is gone: see
-    /// [`stop_requested`](Held::stop_requested). It gives no advance notice of a loss, so a loop
-    /// should call [`step`](Held::step) instead. It does not block or need a runtime.
-    pub fn is_stop_requested(&self) -> bool {
-        // Check for a fork first, because a forked child must not take the mutex. Check the
-        // validity last, so that a concurrent handoff is not missed: the next holder can overwrite
-        // the state that `is_left_to_tokens` reads, but this hold stays invalid.
-        self.holds[0].lease.is_forked() || self.is_left_to_tokens() || !self.is_valid()
-    }
-
-    /// Whether the guard ended while a work token still existed.
-    pub(crate) fn is_left_to_tokens(&self) -> bool {
-        self.holds[0].is_left_to_tokens()
-    }
-
-    /// Completes when the guard ends while a work token still exists.
-    pub(crate) async fn left_to_tokens(&self) {
-        self.holds[0].left_to_tokens().await;
-    }
-
-    /// The time at which work tokens will have outlived the guard by a TTL. `None` unless the guard
-    /// ended while a token existed.
+    /// The time from which work tokens count as overdue. `None` unless the guard ended while a
+    /// token existed.
     pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
         self.holds[0].tokens_overdue_at()
     }

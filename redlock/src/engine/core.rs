@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
@@ -46,7 +46,7 @@ pub(crate) struct ClientState {
     closing: Notify,
     /// Whether leaders must stop. This is separate from `closed`, because replacing the default
     /// `Locks` closes it but lets its leaders continue.
-    pub(crate) shutdown: watch::Sender<bool>,
+    is_shut_down: AtomicBool,
     /// Counts the shutdowns in progress. Each holds a clone of this `Arc` while it waits.
     drains: Arc<()>,
 }
@@ -87,7 +87,7 @@ impl ClientState {
             watchdog: OnceLock::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),
-            shutdown: watch::Sender::new(false),
+            is_shut_down: AtomicBool::new(false),
             drains: Arc::default(),
         })
     }
@@ -108,7 +108,7 @@ impl ClientState {
 
             // Set the shutdown flag before closing, so that an election candidate can tell why the
             // locks were closed.
-            self.shutdown.send_replace(true);
+            self.is_shut_down.store(true, Ordering::SeqCst);
             self.close();
             self.announce_closing();
 
@@ -130,6 +130,11 @@ impl ClientState {
             log::flush();
             is_drained
         })
+    }
+
+    /// Whether [`drain`](Self::drain) was ever called.
+    pub(crate) fn is_shut_down(&self) -> bool {
+        self.is_shut_down.load(Ordering::SeqCst)
     }
 
     /// Whether a call to [`drain`](Self::drain) is in progress.

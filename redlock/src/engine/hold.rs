@@ -12,6 +12,7 @@ pub(crate) mod lease_guard;
 pub(crate) mod local_queue;
 pub(crate) mod open_leases;
 pub(crate) mod open_tickets;
+mod pending_release;
 pub(crate) mod recent_names;
 pub(crate) mod renewal;
 pub(crate) mod wait_queue;

@@ -3,7 +3,8 @@
 //! This layer may use `hold`, `fleet` and `dispatch`. It writes only period records. Its caller
 //! acquires their lock.
 //!
-//! A period is the time after a job's start in which `once_per` refuses another start.
+//! A period is the time after a job's start in which `once_per` refuses another start. Its record
+//! is written before the job starts or, with `retry_failed`, once the job has succeeded.
 
 mod copy;
 mod query;
@@ -11,6 +12,7 @@ mod refill;
 mod register;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -37,6 +39,14 @@ pub(crate) struct LockedRegister {
     pub(crate) hold: Hold,
     /// The description of this holder.
     pub(crate) holder: String,
+}
+
+/// A job that wants to start its period in one group of nodes.
+pub(crate) struct Job {
+    pub(crate) lock: LockedRegister,
+    pub(crate) period: Duration,
+    /// Whether the period counts only once the job has succeeded.
+    pub(crate) retries_failed: bool,
 }
 
 /// The reason why a period was not started or reset.
@@ -72,39 +82,42 @@ pub(crate) fn ensure_held(hold: &Hold, protections: &Protections) -> Result<(), 
 
 /// Starts all of the periods, or none. `deliver` is called after the records are written, and must
 /// [ensure](ensure_held) that all locks are still held. Returns the guards, and a [`Start`] for
-/// each period.
+/// each job, in order.
 ///
 /// Cancel safe: if the future is dropped, the records written so far are cancelled in the
 /// background, and `guards` is dropped after that.
 pub(crate) async fn start<G: Default + Send + 'static>(
-    periods: Vec<(LockedRegister, Duration)>,
+    jobs: Vec<Job>,
     guards: G,
     deliver: impl FnOnce(&mut G) -> Result<(), PeriodFailure>,
 ) -> Result<(G, Vec<Start>), PeriodFailure> {
     let mut rollback = Rollback { guards, written: Vec::new() };
-    let written = write_starts(&periods, &mut rollback.written).await;
-    let result = written.and_then(|()| deliver(&mut rollback.guards));
+    let written = write_starts(&jobs, &mut rollback.written).await;
+    let result = written.and_then(|starts| deliver(&mut rollback.guards).map(|()| starts));
 
-    if let Err(failure) = result {
-        // Wait for the rollback, because the caller may exit as soon as it has the error.
-        let _ = rollback.spawn().await;
-        return Err(failure);
-    }
+    let starts = match result {
+        Ok(starts) => starts,
+        Err(failure) => {
+            // Wait for the rollback, because the caller may exit as soon as it has the error.
+            let _ = rollback.spawn().await;
+            return Err(failure);
+        }
+    };
 
     // Empty the rollback, so that dropping it does not cancel the records.
-    let starts = rollback.written.drain(..).map(|pending| pending.0.clone()).collect();
+    rollback.written.clear();
     let guards = std::mem::take(&mut rollback.guards);
     Ok((guards, starts))
 }
 
-/// Writes a start record for each period, unless one of the previous periods is still running. Adds
-/// each record to `written` before sending it, so that the caller can roll it back.
-async fn write_starts(
-    periods: &[(LockedRegister, Duration)],
-    written: &mut Vec<PendingStart>,
-) -> Result<(), PeriodFailure> {
+/// Builds a start record for each job, unless one of the previous periods is still running. Writes
+/// those that do not wait for a success, and adds each to `written` before sending it, so that the
+/// caller can roll it back.
+async fn write_starts(jobs: &[Job], written: &mut Vec<PendingStart>) -> Result<Vec<Start>, PeriodFailure> {
     let mut starts = Vec::new();
-    for (LockedRegister { register, hold, holder }, length) in periods {
+    for job in jobs {
+        let LockedRegister { register, hold, holder } = &job.lock;
+
         // Check that we still hold the lock after reading the record. If we had lost the lock,
         // another client could have changed the record in the meantime.
         let reading = register.read_before_start().await?;
@@ -117,21 +130,25 @@ async fn write_starts(
             return Err(PeriodFailure::NotDue(Box::new(period)));
         }
 
-        let record = reading.start(hold.token, *length, holder.clone());
+        let record = reading.start(hold.token, job.period, holder.clone());
         // Remember which nodes replied to the read. `lacking` returns exactly those, because no
         // node has the new record yet.
-        starts.push((register, reading.lacking(&record), record));
+        let responsive = reading.lacking(&record);
+        let timing = if job.retries_failed { Timing::OnSuccess(Arc::default()) } else { Timing::AtStart };
+        starts.push(Start { register: register.clone(), record, responsive, timing });
     }
 
-    for (register, responsive, record) in starts {
+    for start in &starts {
+        if matches!(start.timing, Timing::OnSuccess(_)) {
+            continue;
+        }
+
         // Record the start before writing it, because even a failed or cancelled write may reach
         // some nodes and need a rollback.
-        let start =
-            Start { register: register.clone(), record: record.clone(), responsive: responsive.clone() };
-        written.push(PendingStart::new(start));
-        register.write(&record, &responsive).await?;
+        written.push(PendingStart::new(start.clone()));
+        start.register.write(&start.record, &start.responsive).await?;
     }
-    Ok(())
+    Ok(starts)
 }
 
 /// Ends the period of one name in each of its groups. Returns the period that was running.
@@ -157,27 +174,61 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
 /// the first failure. This is safe even without the lock, because a cancellation cannot overwrite
 /// the record of a later holder.
 pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
+    Box::pin(async move { first_unconfirmed(join_all(starts.iter().map(Start::cancel)).await) })
+}
+
+/// Writes the records that wait for the job's success, one in each group, and repeats a failed
+/// write for up to `patience`. This is safe even without the lock, because the records of later
+/// holders have greater versions.
+pub(crate) fn mark_succeeded(starts: &[Start], patience: Duration) -> BoxFuture<'_, Result<(), PeriodError>> {
     Box::pin(async move {
-        for result in join_all(starts.iter().map(Start::cancel)).await {
-            if let Err(NoQuorum { name, nodes, .. }) = result {
-                return Err(PeriodError::Unconfirmed { name, nodes });
-            }
-        }
-        Ok(())
+        let writes = starts.iter().map(|start| start.mark_succeeded(patience));
+        first_unconfirmed(join_all(writes).await)
     })
 }
 
-/// The record that a holder has sent to one group of nodes.
+fn first_unconfirmed(results: Vec<Result<(), NoQuorum>>) -> Result<(), PeriodError> {
+    let result: Result<(), NoQuorum> = results.into_iter().collect();
+    result.map_err(|NoQuorum { name, nodes, .. }| PeriodError::Unconfirmed { name, nodes })
+}
+
+/// The record of a holder's period in one group of nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Start {
     register: Register,
     record: PeriodRecord,
-    /// The nodes that replied to the read that preceded this write.
+    /// The nodes that replied to the read at the start.
     responsive: Vec<usize>,
+    timing: Timing,
+}
+
+/// When the record of a [`Start`] is written.
+#[derive(Debug, Clone)]
+enum Timing {
+    /// Before the caller gets the guard.
+    AtStart,
+    /// When the holder reports a success. The flag says whether it has done so.
+    OnSuccess(Arc<AtomicBool>),
 }
 
 impl Start {
+    async fn mark_succeeded(&self, patience: Duration) -> Result<(), NoQuorum> {
+        let Timing::OnSuccess(is_sent) = &self.timing else { return Ok(()) };
+
+        // Set the flag first, because even a failed or cancelled write may reach some nodes.
+        is_sent.store(true, Ordering::SeqCst);
+        self.register.write_success(&self.record, patience).await
+    }
+
     async fn cancel(&self) -> Result<(), NoQuorum> {
+        // Do not cancel a record that was never sent. The cancellation would outrank the success
+        // of an earlier holder that has lost its lock.
+        if let Timing::OnSuccess(is_sent) = &self.timing
+            && !is_sent.load(Ordering::SeqCst)
+        {
+            return Ok(());
+        }
+
         self.register.cancel(&self.record, &self.responsive).await
     }
 }

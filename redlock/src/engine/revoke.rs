@@ -1,12 +1,14 @@
 //! Stops the holder of a lock, wherever it runs, by the rules of `protocol::safety::revoke`.
 //!
 //! A *tombstone* replaces the owner's key on the nodes. It fails that owner's renewals, and keeps
-//! others out until the key would have expired.
+//! others out until the key would have expired. A *forced* revocation releases it earlier, once the
+//! owner's validity has ended.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 
 use crate::engine::core::ClientState;
 use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
@@ -15,8 +17,11 @@ use crate::engine::hold::holder::HolderInfo;
 use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
-use crate::node::{Description, Effect, LockMode, NodeError, OwnerId, Reply, RevokeRequest};
+use crate::node::{
+    Description, Effect, LockMode, NodeError, OwnerId, ReleaseRequest, Released, Reply, RevokeRequest,
+};
 use crate::protocol::safety::query::Snapshot;
+use crate::protocol::safety::revoke::force::{self, Countdown};
 use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
 use crate::telemetry::log::Route;
 
@@ -29,6 +34,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A revocation fails instead of waiting if its tombstones would block the lock for too long. The
 /// limit is this duration or three TTLs, whichever is longer.
 const LONG_WAIT: Duration = Duration::from_secs(60);
+/// A forced revocation waits for at most this many countdowns. Each fault can restart one.
+const MAX_COUNTDOWNS: u32 = 4;
 
 /// The cause of a [`RevokeError`](crate::RevokeError).
 pub(crate) enum Failure {
@@ -47,29 +54,96 @@ pub(crate) enum Failure {
 /// Revokes the lock, waits until its validity has ended, and returns its former holder. Returns
 /// `None` without writing anything if nobody held it.
 pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
+    let revoker = Revoker::new(client)?;
     let driver = &client.driver;
-    let env = &*driver.env;
-    if let Some(node) = driver.node_without(|abilities| abilities.can_revoke) {
-        return Err(Failure::Unsupported(node));
-    }
 
-    let timeout = client.settings.node_timeout(client.settings.ttl);
-    let mut view = inspect_with_retries(driver, name, timeout).await;
+    let mut view = inspect_with_retries(driver, name, revoker.timeout).await;
     // If the first inspection returned early with too few replies, repeat it and wait for all
     // nodes. Their replies may be needed to rule out further readers.
     if select_targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
-        view = inspect_all_nodes(driver, view.name, timeout).await;
+        view = inspect_all_nodes(driver, view.name, revoker.timeout).await;
     }
 
-    // Describe the holder for the result. An owner is revoked even if it only might have a quorum.
-    // `view.holder()` can then be `None`, so fall back to the replies that name the owner.
-    let (holding, mode, owners) = match select_targets(&view) {
-        Targets::Nobody => return Ok(None),
+    let (holding, targets) = find_holders(driver, &view)?;
+    revoker.run(targets, view).await?;
+    Ok(holding)
+}
+
+/// Like [`revoke`], but releases the tombstones once the validity has ended. That includes those of
+/// earlier revocations, and long keys without a quorum, even if nobody holds the lock.
+pub(crate) async fn force_revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
+    let revoker = Revoker::new(client)?;
+    let driver = &client.driver;
+
+    let mut view = inspect_with_retries(driver, name, revoker.timeout).await;
+    // Any node may have an earlier tombstone.
+    if view.nodes.iter().any(|node| !node.is_awaited) {
+        view = inspect_all_nodes(driver, view.name, revoker.timeout).await;
+    }
+
+    let snapshot = view.snapshot();
+    let max_ttl = client.settings.max_ttl.get();
+    let long_keys = force::long_keys(&snapshot, max_ttl);
+    let has_only_long_keys = !long_keys.is_empty() && force::has_only_long_keys(&snapshot, max_ttl);
+    let (holding, mut targets) = match find_holders(driver, &view) {
+        Err(Failure::TooFewNodes { .. }) if force::has_only_leftovers(&snapshot) || has_only_long_keys => {
+            (possible_holder(&view, &long_keys), Vec::new())
+        }
+        found => found?,
+    };
+
+    for (tombstone, is_reader) in force::leftovers(&snapshot) {
+        if !is_among(tombstone, &targets) {
+            targets.push(Target::new(driver, tombstone, mode_of(is_reader))?);
+        }
+    }
+    for target in &mut targets {
+        target.countdown = Some(revoker.countdown());
+    }
+
+    let mut strays = Vec::new();
+    for (owner, is_reader) in long_keys {
+        if !is_among(owner, &targets) {
+            strays.push(Target::new(driver, owner, mode_of(is_reader))?);
+        }
+    }
+
+    let name = view.name.clone();
+    let clearing = join_all(strays.into_iter().map(|stray| revoker.clear(stray, &name, &snapshot)));
+    let (revoked, cleared) = join(revoker.run(targets, view), clearing).await;
+    revoked?;
+    cleared.into_iter().collect::<Result<(), _>>()?;
+    Ok(holding)
+}
+
+/// Describes an owner of long keys that may hold the lock, although it has no quorum of our nodes.
+/// It could use the other list of an open change.
+fn possible_holder(view: &LockView, owners: &[(OwnerId, bool)]) -> Option<Holding> {
+    let snapshot = view.snapshot();
+    let &(owner, is_reader) = owners.iter().find(|(owner, _)| snapshot.could_hold(Some(*owner)))?;
+
+    Some(if is_reader { view.describe_reader(owner) } else { Holding::of(view, owner) })
+}
+
+fn is_among(owner: OwnerId, targets: &[Target]) -> bool {
+    targets.iter().any(|target| owner.is_same_lease((&target.revocation.token).into()))
+}
+
+fn mode_of(is_reader: bool) -> LockMode {
+    if is_reader { LockMode::Shared } else { LockMode::Exclusive }
+}
+
+/// The owners to revoke, and their description for the result.
+fn find_holders(driver: &Driver, view: &LockView) -> Result<(Option<Holding>, Vec<Target>), Failure> {
+    // An owner is revoked even if it only might have a quorum. `view.holder()` can then be `None`,
+    // so fall back to the replies that name the owner.
+    let (holding, mode, owners) = match select_targets(view) {
+        Targets::Nobody => return Ok((None, Vec::new())),
         Targets::TooFewNodes => {
             return Err(Failure::TooFewNodes { needed: view.witnesses, nodes: view.doubts() });
         }
         Targets::Writer(owner) => {
-            let writer = view.holder().unwrap_or_else(|| Holding::of(&view, owner));
+            let writer = view.holder().unwrap_or_else(|| Holding::of(view, owner));
             (writer, LockMode::Exclusive, vec![owner])
         }
         Targets::Readers(owners) => {
@@ -81,14 +155,9 @@ pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Optio
 
     let mut targets = Vec::new();
     for owner in owners {
-        targets.push(Target::new(driver, owner)?);
+        targets.push(Target::new(driver, owner, mode)?);
     }
-
-    // The tombstones describe this process, so that others can see who has revoked the lock.
-    let description = HolderInfo::new(client.host_and_pid.clone(), None).now(env).description();
-    let revoker = Revoker { client, mode, timeout, description, started: env.now() };
-    revoker.run(targets, view).await?;
-    Ok(Some(holding))
+    Ok((Some(holding), targets))
 }
 
 /// The owners that must be revoked, according to this inspection.
@@ -101,15 +170,18 @@ fn select_targets(view: &LockView) -> Targets {
 /// lock can have several.
 struct Revoker<'a> {
     client: &'a ClientState,
-    mode: LockMode,
     timeout: Duration,
     description: Option<Description>,
+    /// A time before the first inspection.
     started: Instant,
 }
 
 /// One owner that is being revoked.
 struct Target {
     revocation: Revocation,
+    mode: LockMode,
+    /// Set if the revocation is forced.
+    countdown: Option<Countdown>,
     /// Whether a tombstone may have been written.
     effect: Effect,
     /// The number of attempts that made no progress, not counting those that just waited for
@@ -117,16 +189,83 @@ struct Target {
     stalls: usize,
 }
 
-impl Revoker<'_> {
+impl<'a> Revoker<'a> {
+    fn new(client: &'a ClientState) -> Result<Self, Failure> {
+        let env = &*client.driver.env;
+        if let Some(node) = client.driver.node_without(|abilities| abilities.can_revoke) {
+            return Err(Failure::Unsupported(node));
+        }
+
+        // The tombstones describe this process, so that others can see who has revoked the lock.
+        let description = HolderInfo::new(client.host_and_pid.clone(), None).now(env).description();
+        let timeout = client.settings.node_timeout(client.settings.ttl);
+        Ok(Self { client, timeout, description, started: env.now() })
+    }
+
+    fn countdown(&self) -> Countdown {
+        let ClientState { driver, settings, .. } = self.client;
+        Countdown::new(
+            driver.nodes().len(),
+            settings.max_ttl.get(),
+            settings.drift_factor,
+            driver.protections,
+        )
+    }
+
+    /// Removes the long keys of an owner that has no quorum. That owner may yet get one, as in the
+    /// middle of an acquire. So each node must first have had the tombstone for a whole countdown.
+    async fn clear(&self, mut stray: Target, name: &LockName, seen: &Snapshot) -> Result<(), Failure> {
+        let driver = &self.client.driver;
+        let nodes = stray.revocation.nodes_with_key(seen);
+        let mut failures = self.write_tombstones(&mut stray, name, nodes.clone(), Duration::ZERO).await;
+
+        let mut countdown = self.countdown();
+        self.sight(&stray, name, &mut countdown).await;
+        driver.env.sleep_until(driver.env.now().saturating_add(countdown.length())).await;
+        let asked = driver.env.now();
+        let view = self.sight(&stray, name, &mut countdown).await;
+
+        let released = countdown.nodes_past_validity(asked);
+        failures.extend(self.release(&stray, name, released.clone()).await);
+
+        // A node that has restarted or missed a read keeps its tombstone.
+        let snapshot = view.snapshot();
+        let is_clear =
+            |node: &usize| released.contains(node) || stray.revocation.is_gone_from(&snapshot.nodes[*node]);
+        if failures.is_empty() && nodes.iter().all(is_clear) {
+            return Ok(());
+        }
+
+        failures.extend(view.doubts());
+        Err(Failure::Unconfirmed(failures))
+    }
+
+    /// Inspects all nodes, and records which of them have an owner's tombstone.
+    async fn sight(&self, target: &Target, name: &LockName, countdown: &mut Countdown) -> LockView {
+        let driver = &self.client.driver;
+        let asked = driver.env.now();
+        let view = inspect_all_nodes(driver, name.clone(), self.timeout).await;
+
+        countdown.record_tombstones(&target.revocation, &view.snapshot(), &(asked..driver.env.now()));
+        view
+    }
+
     /// Alternates between writing tombstones and inspecting the nodes, until every owner's lock has
     /// ended.
     async fn run(&self, mut open: Vec<Target>, mut view: LockView) -> Result<(), Failure> {
         let env = &self.client.driver.env;
         let mut has_written = false;
+        let mut asked = self.started;
 
         loop {
             let snapshot = view.snapshot();
-            let states = self.remove_ended(&mut open, &snapshot);
+            let (states, mut ended) = self.remove_ended(&mut open, &snapshot, &(asked..env.now()));
+
+            // The lock has ended, but a minority of the nodes could still refuse it for a long
+            // time. Ignore failures, because the others are enough.
+            ended.retain(|target| target.countdown.is_some() && target.is_stored(&snapshot));
+            join_all(ended.iter_mut().map(|target| self.free(target, &view.name, &snapshot))).await;
+
             if open.is_empty() {
                 return Ok(());
             }
@@ -158,24 +297,37 @@ impl Revoker<'_> {
             if let Some(pause) = pauses.into_iter().min() {
                 env.sleep_until(env.now().saturating_add(pause)).await;
             }
+            asked = env.now();
             view = inspect_all_nodes(&self.client.driver, view.name, self.timeout).await;
         }
     }
 
     /// Updates each target with a new inspection, and removes those whose lock is now confirmed to
-    /// have ended. Returns the states of the remaining targets.
-    fn remove_ended(&self, targets: &mut Vec<Target>, snapshot: &Snapshot) -> Vec<RevocationState> {
+    /// have ended. Returns the states of the remaining targets, and the removed ones.
+    fn remove_ended(
+        &self,
+        targets: &mut Vec<Target>,
+        snapshot: &Snapshot,
+        read: &Range<Instant>,
+    ) -> (Vec<RevocationState>, Vec<Target>) {
         let max_ttl = self.client.settings.max_ttl.get();
         let mut states = Vec::new();
+        let mut ended = Vec::new();
 
         for mut target in std::mem::take(targets) {
-            let state = target.revocation.observe(snapshot, self.client.driver.env.now(), max_ttl);
-            if state != RevocationState::Ended {
-                targets.push(target);
-                states.push(state);
+            let state = target.revocation.observe(snapshot, read.end, max_ttl);
+            if state == RevocationState::Ended {
+                ended.push(target);
+                continue;
             }
+
+            if let Some(countdown) = &mut target.countdown {
+                countdown.observe(&target.revocation, snapshot, read);
+            }
+            targets.push(target);
+            states.push(state);
         }
-        states
+        (states, ended)
     }
 
     /// Handles an owner whose lock has not ended yet. Returns the pause before the next inspection.
@@ -185,30 +337,25 @@ impl Revoker<'_> {
         view: &LockView,
         seen: &Snapshot,
     ) -> Result<Duration, Failure> {
-        let env = &self.client.driver.env;
-        let max_wait = LONG_WAIT.max(self.client.settings.ttl.get().saturating_mul(3));
-        let blocked_for = target.blocked_for(seen);
-        if let Some(remaining) = blocked_for
-            && remaining > max_wait
-        {
-            return Err(Failure::TooLong(remaining));
+        if target.countdown.as_ref().is_some_and(Countdown::is_over) {
+            let failures = self.free(target, &view.name, seen).await;
+            target.count_stall(view, failures)?;
+            return Ok(MIN_PAUSE.saturating_mul(1 << target.stalls).min(MAX_PAUSE));
         }
 
         // After the deadline, waiting also counts as a stall, which guarantees that the revocation
         // terminates.
-        let deadline = self.started.saturating_add(max_wait.saturating_mul(2));
+        let env = &self.client.driver.env;
+        let blocked_for = target.blocked_for(seen);
+        let deadline = self.deadline(target, blocked_for)?;
         let is_waiting = target.is_waiting(seen, env.now()) && env.now() < deadline;
 
         // Write missing tombstones in every attempt, because a node loses its tombstone if it
         // restarts.
-        let failures = self.write_tombstones(target, &view.name, seen).await;
-
+        let (nodes, left) = target.revocation.missing_tombstones(seen, env.now());
+        let failures = self.write_tombstones(target, &view.name, nodes, left).await;
         if !is_waiting {
-            target.stalls += 1;
-        }
-        if target.stalls == MAX_STALLS {
-            let causes = if failures.is_empty() { view.doubts() } else { failures };
-            return Err(Failure::Unconfirmed(causes));
+            target.count_stall(view, failures)?;
         }
 
         let until_expiry = target.revocation.expires.saturating_since(env.now());
@@ -219,23 +366,72 @@ impl Revoker<'_> {
         Ok(pause)
     }
 
-    /// Writes the tombstone where it is missing, and returns the failures.
+    /// The end of the wait for this owner. Fails if a revocation that is not forced would have to
+    /// wait for too long.
+    fn deadline(&self, target: &Target, blocked_for: Option<Duration>) -> Result<Instant, Failure> {
+        if let Some(countdown) = &target.countdown {
+            // A countdown can be much shorter than the pauses between inspections.
+            let one_wait = countdown.length().saturating_add(MAX_PAUSE);
+            return Ok(self.started.saturating_add(one_wait.saturating_mul(MAX_COUNTDOWNS)));
+        }
+
+        let max_wait = LONG_WAIT.max(self.client.settings.ttl.get().saturating_mul(3));
+        if let Some(remaining) = blocked_for
+            && remaining > max_wait
+        {
+            return Err(Failure::TooLong(remaining));
+        }
+
+        Ok(self.started.saturating_add(max_wait.saturating_mul(2)))
+    }
+
+    /// Removes the keys and tombstones of an owner whose validity has ended. Returns the failures.
+    async fn free(&self, target: &mut Target, name: &LockName, seen: &Snapshot) -> Vec<NodeError> {
+        // A node that has missed the revocation still has the key. Revoke it there first, so that
+        // one release serves all nodes.
+        let missed = target.revocation.nodes_with_key(seen);
+        let mut failures = self.write_tombstones(target, name, missed, Duration::ZERO).await;
+
+        target.effect = Effect::Unknown;
+        let all = Vec::from_iter(0..self.client.driver.nodes().len());
+        failures.extend(self.release(target, name, all).await);
+        failures
+    }
+
+    /// Releases an owner's tombstones on these nodes, and returns the failures.
+    async fn release(&self, target: &Target, name: &LockName, nodes: Vec<usize>) -> Vec<NodeError> {
+        let driver = &self.client.driver;
+
+        // The request names the tombstone, so it cannot remove a later holder's key, however late
+        // it arrives.
+        let mut request = ReleaseRequest::new(name.clone(), target.revocation.token.tombstone(), None);
+        request.mode = target.mode;
+
+        let started = driver.env.now();
+        let calls =
+            nodes.into_iter().map(|node| (node, Arc::clone(&driver.nodes()[node]).release(request.clone())));
+        let replies = driver.request_until(calls, self.timeout, |_| false).await;
+        log_release(driver, name, started, &replies);
+
+        replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
+    }
+
+    /// Writes a tombstone that lasts for at least `left` to these nodes, and returns the failures.
     async fn write_tombstones(
         &self,
         target: &mut Target,
         name: &LockName,
-        seen: &Snapshot,
+        nodes: Vec<usize>,
+        left: Duration,
     ) -> Vec<NodeError> {
         let driver = &self.client.driver;
         let settings = &self.client.settings;
         let now = driver.env.now();
-        let (nodes, left) = target.revocation.missing_tombstones(seen, now);
 
-        // The tombstone lasts for the longest time that any node would have kept the lock.
         let ttl = Ttl::new(left.max(Ttl::MIN)).unwrap_or(settings.max_ttl);
         let mut request =
             RevokeRequest::new(name.clone(), target.revocation.token, ttl, now.saturating_add(self.timeout));
-        request.mode = self.mode;
+        request.mode = target.mode;
         request.retention = settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION);
         request.description.clone_from(&self.description);
 
@@ -274,14 +470,42 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
     });
 }
 
+fn log_release(driver: &Driver, name: &LockName, started: Instant, replies: &[IndexedReply<Released>]) {
+    let is_done = replies.iter().all(|(_, reply)| reply.is_ok());
+    let verdict = if is_done { "done" } else { "incomplete" };
+
+    let round =
+        RoundSummary { lock: Some(name), operation: "clean up", verdict, started, route: Route::InPlace };
+    driver.log_round(round, &|node| {
+        let describe = |reply: &Released| if reply.was_held { "released" } else { "no tombstone" }.to_owned();
+        describe_reply(replies, node, describe).unwrap_or_else(|| NOT_SENT.to_owned())
+    });
+}
+
 impl Target {
     /// Starts tracking an owner. Fails if it has no owner token, which is needed to derive its
     /// tombstone.
-    fn new(driver: &Driver, owner: OwnerId) -> Result<Self, Failure> {
+    fn new(driver: &Driver, owner: OwnerId, mode: LockMode) -> Result<Self, Failure> {
         let token = owner.token().ok_or(Failure::Foreign)?;
         let revocation = Revocation::new(token, driver.nodes().len(), driver.env.now());
 
-        Ok(Self { revocation, effect: Effect::None, stalls: 0 })
+        Ok(Self { revocation, mode, countdown: None, effect: Effect::None, stalls: 0 })
+    }
+
+    /// Counts an attempt without progress, and fails if there were too many.
+    fn count_stall(&mut self, view: &LockView, failures: Vec<NodeError>) -> Result<(), Failure> {
+        self.stalls += 1;
+        if self.stalls < MAX_STALLS {
+            return Ok(());
+        }
+
+        let causes = if failures.is_empty() { view.doubts() } else { failures };
+        Err(Failure::Unconfirmed(causes))
+    }
+
+    /// Whether a node shows the owner's key or its tombstone.
+    fn is_stored(&self, seen: &Snapshot) -> bool {
+        seen.nodes.iter().any(|node| node.key_of((&self.revocation.token).into()).is_some())
     }
 
     /// How much longer the tombstones will keep other clients from reaching a quorum. `None` if the

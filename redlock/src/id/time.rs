@@ -63,6 +63,9 @@ debug_as_message!(InvalidTtl);
 pub struct Instant(u64);
 
 impl Instant {
+    /// A time that no clock reaches.
+    pub(crate) const NEVER: Self = Self::from_nanos(u64::MAX);
+
     /// A point this many nanoseconds after the origin of the clock.
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)

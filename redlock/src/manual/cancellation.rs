@@ -9,10 +9,11 @@
 //! | [`extend`](Held::extend) | The validity is unchanged. Some nodes may keep the lock for longer. |
 //! | [`describe`](Held::describe) | As [`extend`](Held::extend). Some nodes may show the new text; all of them do after the next renewal. |
 //! | [`finish`](LockGuard::finish), [`release`](LockGuard::release) | The lock is no longer held. The release continues in the background. |
-//! | [`lost`](Held::lost), [`at_risk`](Held::at_risk), [`state_changed_from`](Held::state_changed_from) | Nothing. |
+//! | [`long_step`](Held::long_step) | No step has begun. The nodes may keep the lock for the step's time, unless it is released. |
+//! | [`lost`](Held::lost), [`stop_requested`](Held::stop_requested), [`at_risk`](Held::at_risk), [`state_changed_from`](Held::state_changed_from) | Nothing. |
 //! | [`build`](LocksBuilder::build) | Nothing. Its connections and threads end. |
 //! | [`preflight`](Locks::preflight), [`look`](Locks::look), [`list`](Locks::list) | Nothing. |
-//! | [`revoke`](Locks::revoke) | The holder may or may not lose its lock. |
+//! | [`revoke`](Locks::revoke), [`force_revoke`](Locks::force_revoke) | The holder may or may not lose its lock. |
 //! | [`LockGuard`] | The lock is no longer held. It is released in the background, without blocking. |
 //! | [`Step`] | The lock is kept for the step's stated time, even if its guard is dropped too. |
 //! | futures and guards of an [`Election`] | See the table on its page. |

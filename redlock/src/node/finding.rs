@@ -12,7 +12,7 @@ use super::{NodeError, NodeErrorKind};
 use crate::id::Readable;
 
 pub(crate) use code::Code;
-#[cfg(feature = "etcd")]
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use failure::unreachable_advice;
 
 /// The severity of a finding. The order is ascending, so the worst is the greatest.

@@ -54,6 +54,10 @@ pub struct PeriodWrite {
     pub record: PeriodRecord,
     /// The median time of the nodes, in microseconds.
     pub(crate) now: u64,
+    /// Whether the job has already run. A node behind sentinels then fails the write unless it is
+    /// sure to survive a planned failover.
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has failovers"))]
+    pub(crate) is_success: bool,
     /// Asks a node behind sentinels to repeat the write after a failover. It is valid until the
     /// reply.
     pub(crate) hold: Option<Weak<dyn ShutdownHold>>,
@@ -68,7 +72,7 @@ impl PeriodRequest {
 
 impl PeriodWrite {
     pub(crate) fn new(record: PeriodRecord, now: u64) -> Self {
-        Self { record, now, hold: None }
+        Self { record, now, is_success: false, hold: None }
     }
 
     /// Whether the record replaces the stored one.

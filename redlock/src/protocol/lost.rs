@@ -39,7 +39,7 @@ pub enum LostReason {
     MaxTtlLowered,
     /// Renewal ended because the leader's work stalled. Either it sent no heartbeat within
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), or its
-    /// [work token](crate::Term::working) outlived the grace period.
+    /// [work token](crate::Held::working) outlived the grace period.
     #[error("its work sent no heartbeat in time, or has outlasted its grace period")]
     Stalled,
     /// Nodes belong to a different fleet from the one that granted the lock, so somebody else may

@@ -44,6 +44,12 @@
 //! | **step** | | | |
 //! | A step starts only if the validity outlasts its stated time | `step::may_start` | `step_validity` | `scenarios::cut_off_between_steps` |
 //! | An abandoned step keeps the lock for its stated time | `step::release_time`, `ending::may_release` | `step_delay` | `scenarios::late_write` |
+//! | A long step starts only after a quorum keeps its keys for its stated time, and each extension asks for the rest | `LeaseMachine::begin_long_step`, `step::ttl_until` | `long_step_keys` | `scenarios::cut_off_in_long_step` |
+//! | The validity of a long step stays within `maxExpiration` | `LeaseMachine::round_times` | `long_step_validity` | `scenarios::amnesia_in_long_step` |
+//! | **stop** | | | |
+//! | Work outside of a step is cancelled a margin before the validity ends | `WorkState::out_of_time_at` | `cancel_at_margin` | `scenarios::write_in_flight` |
+//! | An admitted step defers the cancellation, and the grace | `WorkState::steps_defer_until` | `step_finishes` | `scenarios::deploy_during_step` |
+//! | A hold that ends within the stop margin keeps its keys for the remaining validity | `LeaseMachine::end_work` | `margin_delay` | `scenarios::release_within_margin` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
@@ -110,8 +116,10 @@
 //! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone`, `scenarios::period_forgotten` |
 //! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter`, `scenarios::record_on_minority` |
 //! | A holder gives back only its own period | `period::cancellation`, `period::is_outranked` | | `cancellation_ends_only_its_own_start` |
+//! | A late success never replaces the record of a later holder | `Reading::start`, `period::confirms_success` | | `success_is_confirmed_by_its_own_record_or_a_later_one` |
 //! | **revoke** | | | |
 //! | A revocation writes only if it can stop every possible holder | `revoke::targets` | | `every_possible_holder_is_a_target` |
+//! | Tombstones are released only after enough nodes have had them for `maxExpiration`, without a gap | `Countdown::observe` | `revoke_wait` | `scenarios::forced_too_early` |
 //! | A tombstone outlasts the key | `Revocation::missing_tombstones` | | `tombstone_outlasts_the_key_and_spares_others` |
 //!
 //! # Files outside
@@ -128,10 +136,10 @@
 //! | `api/lock/request.rs` | No TTL or hold time exceeds `maxExpiration`, so no validity does. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs`, `engine/hold/pending_release.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
 //! | `api/cancel.rs`, `api/election/runner.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
-//! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
-//! | `api/step.rs`, `api/election/step.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token | | |
+//! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
+//! | `api/step.rs`, `api/stop.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
@@ -221,6 +229,7 @@ pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
 pub(crate) mod step;
+pub(crate) mod stop;
 #[cfg(test)]
 mod tests;
 pub(crate) mod validation;

@@ -1,4 +1,4 @@
-//! The outcomes of renewals and releases, for their metrics.
+//! The outcomes of renewals, releases and steps, for their metrics.
 
 /// How a renewal ended.
 #[derive(Debug, Clone, Copy)]
@@ -22,6 +22,24 @@ pub(crate) enum ReleaseEnd {
     NotHeld,
     /// Too few nodes have replied to decide that.
     Unconfirmed,
+}
+
+/// How a step ended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum StepEnd {
+    /// The step was done within its stated time.
+    Done,
+    /// The step was done, but took longer than stated.
+    Overdue,
+    /// The step was dropped before it was done.
+    Abandoned,
+    /// The step was not allowed to start.
+    Refused,
+}
+
+impl StepEnd {
+    /// The labels, in the order of the variants.
+    pub(super) const LABELS: &[&str] = &["done", "overdue", "abandoned", "refused"];
 }
 
 impl RenewalEnd {

@@ -26,16 +26,19 @@ pub(crate) enum LockEvent {
     KeptByToken,
     /// A step has taken longer than its holder stated.
     SlowStep,
+    /// A step was dropped before it was done.
+    AbandonedStep,
 }
 
 /// The name of each [`LockEvent`] in the log, in the order of the variants.
-const NAMES: [&str; 6] = [
+const NAMES: [&str; 7] = [
     "renewal fails",
     "lock is lost",
     "lock was not held",
     "release is not confirmed",
     "lock is kept by a token",
     "step took longer than stated",
+    "step was abandoned",
 ];
 
 /// For each kind of event, the start of its window and its count.

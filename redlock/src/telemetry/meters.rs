@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::facade::{Counter, Gauge, Histogram, Metric};
-use super::{Outcome, Purpose, ReleaseEnd, RenewalEnd, names};
+use super::{Outcome, Purpose, ReleaseEnd, RenewalEnd, StepEnd, names};
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, RefusalReason, Reply};
@@ -28,6 +28,7 @@ struct Handles {
     hold: Vec<Histogram>,
     handoffs: Counter,
     losses: Vec<Counter>,
+    steps: Vec<Counter>,
     renewal: Vec<Histogram>,
     releases: Vec<Counter>,
     unsettled: Gauge,
@@ -126,6 +127,7 @@ impl Meters {
             hold: histograms(&names::HOLD, "end", EndLabel::LABELS),
             handoffs: names::HANDOFFS.counter([]),
             losses: counters(&names::LOSSES, "reason", loss_labels),
+            steps: counters(&names::STEPS, "end", StepEnd::LABELS),
             renewal: histograms(&names::RENEWAL, "outcome", RenewalEnd::LABELS),
             releases: counters(&names::RELEASES, "outcome", ReleaseEnd::LABELS),
             unsettled: names::UNSETTLED.gauge([]),
@@ -220,14 +222,22 @@ impl Meters {
     /// A lock is no longer held: it was released (`None`), or lost for this reason.
     pub(crate) fn ended(&self, lost: Option<LostReason>, held_for: impl FnOnce() -> Duration) {
         self.0.locks_held.decrement(1);
-        let end = EndLabel::of(lost) as usize;
         if cfg!(feature = "metrics") {
-            record(&self.0.hold, end, held_for());
+            record(&self.0.hold, end_of(lost), held_for());
         }
+    }
 
+    /// A lock was lost, or its holder has stopped before it would have been.
+    pub(crate) fn lost(&self, reason: LostReason) {
         // The list of losses lacks the first label, which is a release.
-        if let Some(losses) = end.checked_sub(1).and_then(|loss| self.0.losses.get(loss)) {
+        if let Some(losses) = end_of(Some(reason)).checked_sub(1).and_then(|loss| self.0.losses.get(loss)) {
             losses.increment(1);
+        }
+    }
+
+    pub(crate) fn step_ended(&self, end: StepEnd) {
+        if let Some(steps) = self.0.steps.get(end as usize) {
+            steps.increment(1);
         }
     }
 

@@ -40,6 +40,8 @@ metrics! {
         "Locks that were handed to the next waiter of this process";
     LOSSES = Counter Count "redlock_losses_total"
         "Locks that were lost, by reason";
+    STEPS = Counter Count "redlock_steps_total"
+        "Steps of the work under a lock, by how they ended";
     RENEWAL = Histogram Seconds "redlock_renewal_seconds"
         "How long rounds of renewal and explicit extension took, by outcome";
     RELEASES = Counter Count "redlock_releases_total"

@@ -68,6 +68,8 @@ impl Lease {
         let is_fenced = span > 0;
         let terms = Terms {
             ttl,
+            max_validity: ttl,
+            stop_margin: ttl.get() / 4,
             node_timeout,
             takeover_delay: Duration::ZERO,
             surplus: Duration::ZERO,

@@ -48,10 +48,6 @@ async fn time_for_last_step(recipe: Recipe) -> Result<Duration> {
     link.cut(Direction::Both);
 
     let finish_steps = async {
-        // A job has a single step, which outlasts the lock.
-        if recipe == Recipe::Job {
-            return pending().await;
-        }
         loop {
             sleep(ACTUAL_STEP).await;
 
@@ -82,15 +78,5 @@ async fn loops_start_no_step_that_could_overlap_the_next_holder() -> Result<()> 
     let recipes = [Recipe::Loop, Recipe::Leader, Recipe::Blocking];
     let times = try_join_all(recipes.map(time_for_last_step)).await?;
     assert!(times.iter().all(|&time| time >= LONGEST_STEP), "{recipes:?} had {times:?}");
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "second tier: needs real time"]
-async fn takeover_delay_covers_a_job_that_outlasts_its_lock() -> Result<()> {
-    // The delay of the recipe.
-    let job = Duration::from_secs(20);
-    let time = time_for_last_step(Recipe::Job).await?;
-    assert!(time >= job, "{time:?}");
     Ok(())
 }

@@ -68,31 +68,6 @@ async fn a_guard_holds_the_lock_until_it_is_finished() -> Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "second tier: needs real time"]
-async fn work_stops_when_renewals_fail() -> Result<()> {
-    let (servers, locks) = fresh_redis().await?;
-    let guard = locks.lock("import").ttl(Duration::from_secs(4)).acquire().await?;
-    let is_saved = Cell::new(false);
-    let import_rows = pending::<Result<()>>;
-    let save_checkpoint = async || {
-        is_saved.set(true);
-        anyhow::Ok(())
-    };
-
-    servers.iter().for_each(RedisServer::kill);
-    tokio::select! {
-        result = import_rows() => result?,
-        () = guard.at_risk(Duration::from_secs(2)) => {
-            ensure!(guard.is_valid(), "the lock is lost");
-            save_checkpoint().await?;
-        }
-    }
-
-    assert!(is_saved.get());
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_stale_token_changes_nothing() -> Result<()> {
     let (_servers, locks) = fresh_redis().await?;
     let postgres = PostgresServer::start()?;

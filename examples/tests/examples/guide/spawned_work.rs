@@ -15,20 +15,6 @@ use tokio::task::JoinHandle;
 /// The limit for each wait that should end.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
-    let lock = locks.lock("archive").takeover_delay(Duration::from_secs(20)); // As long as the job.
-    let archive = lock.run(|held| async move {
-        let working = held.working().context("the lock is lost")?;
-        let job = tokio::task::spawn_blocking(move || {
-            let _working = working; // Keeps the lock until this closure ends.
-            write_archive()
-        });
-        job.await?
-    });
-    archive.await??;
-    Ok(())
-}
-
 async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + 'static) -> Result<()> {
     let queue = locks.lock("queue").run(|held| async move {
         let consumer = tokio::task::spawn_blocking(move || -> anyhow::Result<()> {
@@ -87,7 +73,6 @@ impl Store {
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Recipe {
-    Job,
     Loop,
     Leader,
     Blocking,
@@ -96,7 +81,6 @@ pub(super) enum Recipe {
 impl Recipe {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Job => "archive",
             Self::Loop => "queue",
             Self::Leader => "compactor",
             Self::Blocking => "backup",
@@ -105,7 +89,6 @@ impl Recipe {
 
     pub(super) async fn run(self, locks: Locks, store: Arc<Store>) -> Result<()> {
         match self {
-            Self::Job => archive(&locks, move || store.compact()).await,
             Self::Loop => consume(&locks, move || store.compact()).await,
             Self::Leader => {
                 let election = locks.election(self.name());
@@ -159,7 +142,7 @@ impl Program {
 /// Runs `check` for all recipes that spawn their work at the same time, each during its first step.
 async fn check_each_recipe(check: impl AsyncFn(Program, Step) -> Result<()>) -> Result<()> {
     let servers = RedisFleet::start(1)?;
-    let checks = [Recipe::Job, Recipe::Loop, Recipe::Leader].map(async |recipe| {
+    let checks = [Recipe::Loop, Recipe::Leader].map(async |recipe| {
         let mut program = Program::start(recipe, &servers).await?;
         let step = program.steps.recv().await.context("the work has not begun")?;
         check(program, step).await
@@ -171,12 +154,10 @@ async fn check_each_recipe(check: impl AsyncFn(Program, Step) -> Result<()>) -> 
 
 #[tokio::test]
 async fn work_of_a_cancelled_caller_finishes_its_step_under_the_lock() -> Result<()> {
-    check_each_recipe(async |mut program, mut step| {
+    check_each_recipe(async |mut program, step| {
         // The loops go on for as long as their caller waits.
-        if program.recipe != Recipe::Job {
-            step.send(Ok(())).unwrap();
-            step = program.steps.recv().await.context("the loop has ended")?;
-        }
+        step.send(Ok(())).unwrap();
+        let step = program.steps.recv().await.context("the loop has ended")?;
 
         program.cancel().await;
         program.assert_lock_is_kept().await;
@@ -209,9 +190,9 @@ async fn shutdown_keeps_the_lock_until_the_step_has_ended() -> Result<()> {
         let locks = program.locks.clone();
         let shutdown = tokio::spawn(async move { locks.shutdown(TIMEOUT).await });
         match program.recipe {
-            Recipe::Job | Recipe::Blocking => {}
+            Recipe::Blocking => {}
             Recipe::Loop => program.cancel().await,
-            // The default grace cancels the future of the work.
+            // The step is overdue, so the default grace cancels the future of the work.
             Recipe::Leader => (&mut program.caller).await??,
         }
         program.assert_lock_is_kept().await;

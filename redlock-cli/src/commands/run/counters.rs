@@ -11,13 +11,6 @@ pub(super) fn count_unavailable(waited: Duration) {
     metrics::histogram!("redlock_acquire_seconds", "outcome" => "unavailable").record(waited);
 }
 
-/// Counts a job that was stopped because its renewals failed. The library sees only a release in
-/// time.
-pub(super) fn count_expiry() {
-    #[cfg(feature = "metrics")]
-    metrics::counter!("redlock_losses_total", "reason" => "expired").increment(1);
-}
-
 /// Records the exit code of a run that was not skipped.
 #[cfg_attr(not(feature = "metrics"), allow(unused_variables))]
 pub(super) fn record_exit(code: u8) {

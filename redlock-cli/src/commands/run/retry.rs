@@ -1,55 +1,50 @@
 //! `redlock run --retry-failed`.
 
-use redlock::Held;
+use redlock::{Held, Lock};
 
-use crate::exit::CliError;
-use crate::supervise::{EndReason, FrontLink, Outcome};
+use crate::supervise::{EndReason, Ending, FrontLink, Outcome};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RetryArgs {
-    /// Give the --once-per period back if the command fails, so that the next call runs it again
+    /// Count the --once-per period only if the command succeeds, so that the next call retries a
+    /// failed one
     ///
-    /// A command has failed if it cannot be started, dies of a signal, reaches --max-time, loses
-    /// the lock, has a process that needs SIGKILL, or exits with a code other than 0. One that
-    /// handles your SIGTERM and exits with 0 has succeeded. redlock gives the period back before it
-    /// releases the lock, and does not rerun the command itself. If too few nodes reply, it warns
-    /// that the result is unknown. The exit code stays the same.
+    /// A command has failed if it cannot be started, dies of a signal or with its machine, reaches
+    /// --max-time, loses the lock, has a process that needs SIGKILL, or exits with a code other
+    /// than 0. One that handles your SIGTERM and exits with 0 has succeeded. redlock records the
+    /// success before it releases the lock, and does not rerun the command itself. If too few nodes
+    /// reply for several seconds, it warns that the job may run again. The exit code stays the
+    /// same.
     #[arg(long, requires = "once_per")]
     retry_failed: bool,
 }
 
 impl RetryArgs {
-    /// Ends the period of a failed command, if `--retry-failed` is given.
-    ///
-    /// Call it before the release. An error as the `outcome` means that the command was not
-    /// started.
-    pub(super) async fn give_back_if_failed(
-        &self,
-        held: &Held,
-        outcome: &Result<Outcome, CliError>,
-        front: &mut FrontLink,
-        verbose: bool,
-    ) {
-        if !self.retry_failed || outcome.as_ref().is_ok_and(has_succeeded) {
-            return;
-        }
-        if outcome.as_ref().is_ok_and(|outcome| outcome.has_survivors) {
-            // The lock is lost, so only the period keeps a second run out.
-            front.warn(format!(
-                "{} is not due for a retry, because the command is still running",
-                held.name()
-            ));
+    pub(super) fn apply(&self, lock: Lock) -> Lock {
+        if self.retry_failed { lock.retry_failed() } else { lock }
+    }
+
+    /// Records the period of a command that must not be retried. Call it before the release.
+    pub(super) async fn record(&self, held: &Held, outcome: &Outcome, front: &mut FrontLink, verbose: bool) {
+        if !self.retry_failed {
             return;
         }
 
-        match held.give_back_period().await {
-            Ok(()) if verbose => {
-                front.info(format!("the period of {} was reset, so the job is due again", held.name()))
+        // Processes that survive will outlive the lock, so only the period keeps a second run out.
+        let name = held.name();
+        if !has_succeeded(outcome) && outcome.ending != Ending::Expire {
+            if verbose {
+                front.info(format!("{name} has failed, so the job is still due"));
+            }
+            return;
+        }
+
+        match held.mark_succeeded().await {
+            Ok(()) if outcome.ending == Ending::Expire => {
+                front.warn(format!("{name} is not due for a retry, because the command is still running"));
             }
             Ok(()) => {}
-            Err(error) => front.warn(format!(
-                "{error}; check with `redlock status`, and use `redlock reset` if the job is not due"
-            )),
+            Err(error) => front.warn(format!("{error}; the job may run again in this period")),
         }
     }
 }

@@ -1,12 +1,11 @@
 //! Carries out the decisions of the [`Lifecycle`], and passes signals on to the command.
 
-use redlock::Instant;
+use redlock::{Held, Instant, LockState};
 use rustix::process::Signal;
 
 use super::front_link::FrontLink;
 use super::history::{History, Suspension};
-use super::lease::Lease;
-use super::lifecycle::{Action, EndReason, Event, KillNotice, Lifecycle};
+use super::lifecycle::{Action, EndReason, Event, KillNotice, Lifecycle, Validity};
 use super::stop::{Alive, Limit, Scope, Stage};
 use super::tree::Tree;
 use crate::exit;
@@ -24,34 +23,44 @@ pub(crate) struct Outcome {
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
     pub(crate) was_stop_requested: bool,
-    /// Whether processes run on, because they could not be killed.
-    pub(crate) has_survivors: bool,
-    /// Whether it was interrupted against its will. A takeover delay then applies.
-    pub(crate) was_cut_short: bool,
-    /// Whether a renewal had failed when the command was stopped for its lock.
-    pub(crate) was_cut_off: bool,
+    pub(crate) ending: Ending,
+}
+
+/// How the lock must end after the command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// The command has finished, or was asked to stop.
+    Release,
+    /// The command was interrupted against its will, so a takeover delay applies.
+    CutShort,
+    /// Processes run on, because they could not be killed. The keys must stay until they expire.
+    Expire,
 }
 
 impl Outcome {
     /// Whether the command itself was killed or has failed its check, and nobody wants this process
     /// to exit quickly.
     pub(crate) fn is_broken(&self) -> bool {
-        self.was_cut_short && self.reason == EndReason::Normal && !self.was_stop_requested
+        self.ending == Ending::CutShort && self.reason == EndReason::Normal && !self.was_stop_requested
     }
 }
 
 pub(super) struct Supervisor<'a> {
-    pub(super) lease: Lease<'a>,
+    pub(super) held: &'a Held,
     pub(super) front: &'a mut FrontLink,
     pub(super) lifecycle: Lifecycle,
     pub(super) history: History,
     pub(super) tree: Tree,
-    pub(super) was_cut_off: bool,
 }
 
 impl Supervisor<'_> {
+    /// The present validity. A renewal extends it.
+    pub(super) fn validity(&self) -> Validity {
+        Validity { is_held: self.held.is_valid(), until: self.held.valid_until() }
+    }
+
     pub(super) fn handle(&mut self, event: Event) {
-        for action in self.lifecycle.handle(event, self.lease.validity(), Instant::now()) {
+        for action in self.lifecycle.handle(event, self.validity(), Instant::now()) {
             match action {
                 Action::FindService { signal, is_first } => {
                     self.tree.find_service(signal, is_first, self.lifecycle.leaves_services);
@@ -62,8 +71,7 @@ impl Supervisor<'_> {
                 Action::Kill(notice) => self.kill(notice),
                 Action::ClearDeadline => self.front.set_free(),
                 Action::ReportRenewalError => {
-                    let Some(error) = self.lease.renewal_error() else { continue };
-                    self.was_cut_off = true;
+                    let Some(error) = self.held.renewal_error() else { continue };
                     self.front.warn(error.to_string());
                 }
                 Action::Warn(text) => self.front.warn(text),
@@ -133,23 +141,26 @@ impl Supervisor<'_> {
     pub(super) fn finish(self) -> Outcome {
         // A loss counts even if the command has just exited with 0. Its last step may have
         // overlapped with the next holder.
-        let reason = match (self.lifecycle.reason, self.lease.loss()) {
-            (EndReason::Normal, loss @ Some(_)) => EndReason::LockLost(loss),
+        let reason = match (self.lifecycle.reason, self.held.state()) {
+            (EndReason::Normal, LockState::Lost(loss)) => EndReason::LockLost(Some(loss)),
             (reason, _) => reason,
         };
 
-        if self.lifecycle.is_given_up {
+        let ending = if self.lifecycle.is_given_up {
             self.front.warn(descendants::cannot_kill(&self.lifecycle.unkillable));
-        }
+            Ending::Expire
+        } else if self.lifecycle.was_cut_short() {
+            Ending::CutShort
+        } else {
+            Ending::Release
+        };
         self.front.set_free();
 
         Outcome {
             exit_code: self.lifecycle.final_exit_code(),
             reason,
             was_stop_requested: self.history.was_stop_requested,
-            has_survivors: self.lifecycle.is_given_up,
-            was_cut_short: self.lifecycle.was_cut_short(),
-            was_cut_off: self.was_cut_off,
+            ending,
         }
     }
 

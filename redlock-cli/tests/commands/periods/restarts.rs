@@ -5,7 +5,7 @@ use std::time::Duration;
 use redlock::AcquireError;
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 
-use crate::support::{Finished, SHORT_TTL, at, client, eventually, finish, quick, set_scan};
+use crate::support::{Finished, Process, SHORT_TTL, at, client, eventually, finish, quick, set_scan};
 
 const JOB: &[&str] = &["run", "-w", "30", "--once-per", "20h", "nightly", "sh", "-c", "exit 7"];
 const RECORD: &str = "#redlock:aux:period:{redlock:nightly}";
@@ -34,6 +34,25 @@ fn job_runs_once_although_every_node_has_restarted() {
         call(&fleet, &["wait"]).exits(0);
     }
     call(&fleet, JOB).exits(1);
+}
+
+#[test]
+fn success_survives_a_restart_during_the_job_and_one_after_it() {
+    let fleet = admitted(RedisFleet::start(3).unwrap());
+    let job =
+        |script| ["run", "-w", "30", "--once-per", "20h", "--retry-failed", "nightly", "sh", "-c", script];
+    let mut running = Process::start(quick(&fleet.urls(), &job("echo started; read go; exit 0")));
+    running.line();
+
+    fleet.server(0).restart().unwrap();
+    call(&fleet, &["wait"]).exits(0);
+    running.close_stdin();
+    running.finish().exits(0);
+
+    fleet.server(1).restart().unwrap();
+    call(&fleet, &["wait"]).exits(0);
+    assert!(fleet.iter().all(|server| has_key(server, RECORD)));
+    call(&fleet, &job("true")).exits(1);
 }
 
 #[test]

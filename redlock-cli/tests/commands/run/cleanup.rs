@@ -158,7 +158,7 @@ while True: print(signal.sigwait([signal.SIGTERM]).name)";
 }
 
 #[test]
-fn killed_worker_gives_the_period_back() {
+fn killed_worker_leaves_the_job_due() {
     let sandbox = Sandbox::new();
     let script = "trap 'exit 0' TERM; (trap '' TERM; echo ready; exec sleep 1000) & wait";
     for limit in ["--grace", "--stop-timeout"] {

@@ -1,6 +1,7 @@
 //! `redlock elect` and `redlock observe`.
 
 use std::iter;
+use std::time::{Duration, Instant};
 
 use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
@@ -67,9 +68,19 @@ fn failed_leader_does_not_campaign_while_its_keys_expire() {
     let mut leader = killed_leader(&fleet, &["elect", "--restart"]);
     leader.wait_for_stderr("the leadership is left to expire");
 
-    eventually("the key has expired", || !has_key(&fleet));
-    assert_eq!(leader.stderr().matches("waits to lead").count(), 1);
+    // Read the time first, so that the key expires no earlier than that.
+    let mut last_seen = Instant::now();
+    eventually("the key has expired", || {
+        let now = Instant::now();
+        let is_gone = !has_key(&fleet);
+        if !is_gone {
+            last_seen = now;
+        }
+        is_gone
+    });
+
     assert_eq!(leader.line(), "leading", "the only candidate leads again");
+    assert!(last_seen.elapsed() >= Duration::from_millis(500), "the others have had no turn");
 }
 
 #[test]

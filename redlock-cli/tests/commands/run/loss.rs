@@ -111,7 +111,7 @@ fn success_after_a_loss_exits_75() {
 #[test]
 #[cfg(target_os = "linux")] // It needs setpriv.
 fn unkillable_command_is_named_after_a_takeover_as_root() {
-    assert_unkillable_is_named(steal);
+    assert_unkillable_is_named(steal, "a is not due for a retry");
 }
 
 /// The front kills a keeper that is late by a fortieth of the TTL.
@@ -119,11 +119,11 @@ fn unkillable_command_is_named_after_a_takeover_as_root() {
 #[ignore = "second tier: needs real time"]
 #[cfg(target_os = "linux")] // It needs setpriv.
 fn unkillable_command_is_named_after_an_outage_as_root() {
-    assert_unkillable_is_named(|fleet| fleet.iter().for_each(RedisServer::kill));
+    assert_unkillable_is_named(|fleet| fleet.iter().for_each(RedisServer::kill), "the job may run again");
 }
 
 /// Runs a command of another user, as `sudo` starts it.
-fn assert_unkillable_is_named(lose_lock: fn(&RedisFleet)) {
+fn assert_unkillable_is_named(lose_lock: fn(&RedisFleet), about_period: &str) {
     let (fleet, sandbox) = (fleet(3), Sandbox::new());
     let setuid = sandbox.path("sudo");
     fs::copy("/usr/bin/setpriv", &setuid).unwrap();
@@ -146,7 +146,5 @@ fn assert_unkillable_is_named(lose_lock: fn(&RedisFleet)) {
     assert!(is_alive(pid));
     send(pid, Signal::KILL);
     let ran = ran.exits(75).reports(&format!("keeps running without the lock: sleep (pid {pid})"));
-    assert!(
-        !ran.reports("sudo redlock run").reports("a is not due for a retry").stderr.contains("was killed")
-    );
+    assert!(!ran.reports("sudo redlock run").reports(about_period).stderr.contains("was killed"));
 }

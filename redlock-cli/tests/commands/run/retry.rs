@@ -14,14 +14,14 @@ fn job(fleet: &RedisFleet, words: &[&str]) -> Command {
 }
 
 #[test]
-fn each_failure_gives_the_period_back() {
+fn each_failure_leaves_the_job_due() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
     sandbox.write("text", "");
 
     finish(job(&["-v", "a", "sh", "-c", "exit 7"]))
         .exits(7)
-        .reports("the job is due again\nredlock: released");
+        .reports("the job is still due\nredlock: released");
     finish(job(&["a", "sh", "-c", "kill -9 $$"])).exits(137);
     finish(job(&["a", "./missing"])).exits(127);
     finish(job(&["a", "./text"])).exits(126);
@@ -65,18 +65,40 @@ fn lost_lock_is_a_failure() {
 }
 
 #[test]
-fn outage_leaves_the_result_unknown() {
+fn waiting_caller_runs_the_job_of_a_dead_host() {
     let fleet = fleet(3);
-    let mut first = Process::start(job(&fleet, &["a", "sh", "-c", "echo started; read go; exit 7"]));
+    finish(job(&fleet, &["--ttl", "5", "a", "sh", "-c", "kill -9 $PPID"]));
+    finish(job(&fleet, &["a", "echo", "retried"])).exits(0).prints("retried");
+    finish(job(&fleet, &["a", "true"])).exits(1);
+}
+
+#[test]
+fn success_in_an_outage_warns_of_a_second_run() {
+    let fleet = fleet(3);
+    let script = "echo started; read go; exit 0";
+    let mut first = Process::start(job(&fleet, &["--ttl", "8", "a", "sh", "-c", script]));
     first.line();
     fleet.iter().take(2).for_each(|server| server.kill());
     first.close_stdin();
     first
         .finish()
-        .exits(7)
-        .reports("it is unknown whether the period of a was reset")
+        .exits(0)
+        .reports("it is unknown whether a is due")
         .reports(&fleet.server(0).address())
-        .reports("`redlock reset`");
+        .reports("the job may run again");
+}
+
+#[test]
+fn lock_that_expires_while_a_success_is_recorded_keeps_the_exit_code() {
+    let fleet = fleet(1);
+    let script = "echo started; read go; exit 0";
+    let mut first = Process::start(job(&fleet, &["--ttl", "4", "a", "sh", "-c", script]));
+    first.line();
+
+    // The node's timeout is longer than the validity.
+    fleet.server(0).pause().unwrap();
+    first.close_stdin();
+    first.finish().exits(0).reports("the job may run again");
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn failure_sets_the_exit_code_and_keeps_the_last_success() {
         (&["a", "false"][..], 1),
         (&["a", "./missing"], 127),
         (&["--max-time", "0.1", "a", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"], 124),
-        (&["--takeover-delay", "1h", "a", "true"], 78),
+        (&["--takeover-delay", "400d", "a", "true"], 78),
     ] {
         run(words).exits(code);
         assert_eq!(job_result(&sandbox), [Some(code.into()), succeeded], "{words:?}");

@@ -60,7 +60,7 @@ pub(super) fn work_outlives_its_term(prometheus: &mut Prometheus) {
     prometheus.scrape_healthy();
 
     fleet.server(0).command(&["DEL", "redlock:chief"]).unwrap();
-    block_on(leadership.verify()).unwrap_err();
+    block_on(leadership.extend()).unwrap_err();
     prometheus.wait_for("election_overruns_total", 1);
     prometheus.scrape();
 }

@@ -3,6 +3,8 @@
 use std::ops::Deref;
 
 use super::thread::block_on;
+#[cfg(doc)]
+use crate::Held;
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::id::Instant;
 use crate::{CampaignError, Leader, LeaderError, ProclaimError, StopReason, Term};
@@ -59,8 +61,8 @@ impl Election {
     }
 }
 
-/// A leadership that is renewed until it is resigned or dropped. Methods of [`Term`] that do not
-/// wait, such as [`is_stop_requested`](Term::is_stop_requested), can be called on it directly.
+/// A leadership that is renewed until it is resigned or dropped. Methods of [`Term`] and [`Held`]
+/// that do not wait, such as [`step`](Held::step), can be called on it directly.
 #[derive(Debug)]
 #[must_use = "a leadership ends as soon as it is dropped"]
 pub struct Leadership {
@@ -76,15 +78,15 @@ impl Leadership {
         block_on(self.inner.proclaim(value.as_ref()))
     }
 
-    /// As [`Term::verify`]; blocks for one round.
+    /// As [`Held::extend`]; blocks for one round.
     ///
     /// # Errors
-    /// As [`Term::verify`].
-    pub fn verify(&self) -> Result<Instant, ExtendError> {
-        block_on(self.inner.verify())
+    /// As [`Held::extend`].
+    pub fn extend(&self) -> Result<Instant, ExtendError> {
+        block_on(self.inner.extend())
     }
 
-    /// As [`Term::stop_requested`]; blocks until the leader must stop.
+    /// As [`Held::stop_requested`]; blocks until the leader must stop.
     pub fn wait_stop_requested(&self) -> StopReason {
         block_on(self.inner.stop_requested())
     }

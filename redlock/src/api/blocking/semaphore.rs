@@ -32,6 +32,16 @@ impl Semaphore {
         Self { inner: self.inner.wait_at_most(limit) }
     }
 
+    /// As [`Semaphore::retries`](crate::Semaphore::retries).
+    pub fn retries(self, retries: u32) -> Self {
+        Self { inner: self.inner.retries(retries) }
+    }
+
+    /// As [`Semaphore::stop_margin`](crate::Semaphore::stop_margin).
+    pub fn stop_margin(self, margin: Duration) -> Self {
+        Self { inner: self.inner.stop_margin(margin) }
+    }
+
     /// As [`Semaphore::renew_at_most`](crate::Semaphore::renew_at_most).
     pub fn renew_at_most(self, limit: Duration) -> Self {
         Self { inner: self.inner.renew_at_most(limit) }

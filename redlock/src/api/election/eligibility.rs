@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use crate::api::supervision::StepDown;
+
 /// Whether a candidate may lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Candidacy {
@@ -55,17 +57,12 @@ impl Eligibility {
     /// Waits until the candidacy satisfies the predicate `is`, and returns it. Cancel safe and
     /// level-triggered.
     pub(super) async fn until(&self, is: impl Fn(Candidacy) -> bool) -> Candidacy {
-        self.until_state(|state| is(state.candidacy).then_some(state.candidacy)).await
-    }
-
-    /// Waits until `check` returns a result for the current state.
-    async fn until_state(&self, check: impl Fn(State) -> Option<Candidacy>) -> Candidacy {
         let mut receiver = self.0.subscribe();
         loop {
             // Copy the value at once: a borrow held across the `await` would make campaigns not
             // `Send`.
-            let state = *receiver.borrow_and_update();
-            if let Some(candidacy) = check(state) {
+            let candidacy = receiver.borrow_and_update().candidacy;
+            if is(candidacy) {
                 return candidacy;
             }
 
@@ -94,21 +91,13 @@ pub(super) struct Mandate {
 }
 
 impl Mandate {
-    fn end_in(&self, state: State) -> Option<Candidacy> {
+    /// The request to step down, once the mandate has ended.
+    pub(super) fn end(&self) -> Option<StepDown> {
+        let state = *self.eligibility.0.borrow();
         match state.candidacy {
             Candidacy::Eligible if state.changes == self.changes => None,
-            Candidacy::Eligible | Candidacy::Ineligible => Some(Candidacy::Ineligible),
-            Candidacy::Retired => Some(Candidacy::Retired),
+            Candidacy::Eligible | Candidacy::Ineligible => Some(StepDown::Ineligible),
+            Candidacy::Retired => Some(StepDown::Retired),
         }
-    }
-
-    pub(super) fn has_ended(&self) -> bool {
-        let state = *self.eligibility.0.borrow();
-        self.end_in(state).is_some()
-    }
-
-    /// Completes with the cause once the mandate has ended. Cancel safe and level-triggered.
-    pub(super) async fn ended(&self) -> Candidacy {
-        self.eligibility.until_state(|state| self.end_in(state)).await
     }
 }

@@ -84,8 +84,9 @@ impl CampaignError {
         }
     }
 
-    /// Whether no campaign can succeed until somebody changes a password or a setting.
-    pub(super) fn needs_people(&self) -> bool {
+    /// Whether no campaign can succeed until somebody changes a password or a setting, or restarts
+    /// the program. Otherwise it is worth campaigning again, unless the candidate has retired.
+    pub fn needs_people(&self) -> bool {
         match self {
             Self::Retired => false,
             Self::Acquire(error) if self.is_transient() => {

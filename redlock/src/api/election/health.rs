@@ -31,7 +31,7 @@ pub enum Health {
         since: Duration,
     },
     /// Unhealthy: the candidate leads and little of its validity is left, but no renewal was
-    /// attempted. Renewal is stuck, or has stopped because a [work token](crate::Term::working) has
+    /// attempted. Renewal is stuck, or has stopped because a [work token](crate::Held::working) has
     /// outlasted the grace. With a [node timeout](crate::LocksBuilder::node_timeout) of about half
     /// the TTL or more, an outage can look like this too, until the first renewal has timed out.
     RenewalWedged {
@@ -46,7 +46,7 @@ pub enum Health {
     /// still valid or it is still stuck. This is also returned if the work has stalled in two terms
     /// in a row, and has not recovered.
     ///
-    /// Finally, it is returned if [work tokens](crate::Term::working) alone have kept the
+    /// Finally, it is returned if [work tokens](crate::Held::working) alone have kept the
     /// leadership for a TTL. That does not apply while a shutdown is waiting, or while a
     /// [`grace`](crate::Election::grace) that you have set is running after a request to step down.
     Stalled {
@@ -101,7 +101,7 @@ impl Election {
     /// [`run`](Election::run) has panicked, failed or been dropped, until the election runs again.
     /// It is permanently unhealthy after a background task of the library has panicked. It stays
     /// healthy if it leaves on purpose, through `retire()`, `set_eligible(false)` or
-    /// `ControlFlow::Break`, unless a [work token](crate::Term::working) outlives its work by a
+    /// `ControlFlow::Break`, unless a [work token](crate::Held::working) outlives its work by a
     /// TTL. [`why_cannot_win`](Election::why_cannot_win) says why a candidate cannot lead.
     pub fn health(&self) -> Health {
         if self.is_forked() {
@@ -169,7 +169,7 @@ impl Election {
     /// * `run` has ended with `Break`, and the candidate has neither retired nor campaigned since.
     ///   It stays [healthy](Election::health), because a program may want to lead only once.
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
-    /// * A [work token](crate::Term::working) has outlived its leadership, or
+    /// * A [work token](crate::Held::working) has outlived its leadership, or
     ///   [is stuck](Health::Stalled).
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {

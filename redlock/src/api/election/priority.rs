@@ -20,9 +20,8 @@ impl Election {
     /// ```
     ///
     /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a
-    /// leader, and [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and
-    /// campaigns again immediately may win again. [`run`](Election::run) pauses first, so that the
-    /// next candidate gets its turn.
+    /// leader, and [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns
+    /// pauses before its next campaign, so that the next candidate gets its turn.
     ///
     /// **A leader that has failed goes behind the waiting candidates,** so that a healthy one gets
     /// its turn. It campaigns with priority 0 after a term that was lost, at risk, revoked or

@@ -8,11 +8,11 @@ use std::panic::{AssertUnwindSafe, resume_unwind};
 use futures::FutureExt as _;
 
 use super::activity::Interruption;
-use super::grace::Grace;
 use super::runner::{Runner, WorkEnd};
 use super::term::Term;
 use super::{CampaignError, Election};
 use crate::api::cancel::run_until;
+use crate::api::supervision::Grace;
 
 impl Election {
     /// Calls `work` each time this candidate is elected, and stays in the election when the work
@@ -31,13 +31,13 @@ impl Election {
     ///   behind the other candidates, without its [priority](Election::priority). The first pause
     ///   is 0.5 to 1 s, and it doubles with each error until it reaches 5 to 10 s. The pause is
     ///   reset when the work returns `Ok`, or after a term that lasted a minute. The candidate
-    ///   stays [healthy](Election::health). None of this applies to an error after a
-    ///   [step](Term::step) was refused because of an outage or a request to stop.
+    ///   stays [healthy](Election::health). If a [step](crate::Held::step) was just refused because of an
+    ///   outage or a request to stop, the error is only logged, at INFO.
     /// * **The work returns `Ok`.** The candidate resigns, and campaigns again at most 0.1 s after
     ///   the release. The work is therefore usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
     ///   [`grace`](Election::grace) is 1 s by default. To stop gracefully, await
-    ///   [`Term::stop_requested`]. That default does not limit a [work token](Term::working).
+    ///   [`stop_requested`](crate::Held::stop_requested). That default does not limit a [work token](crate::Held::working).
     ///
     /// Returns after [`retire`](Election::retire) or a shutdown. A panic of the work and a dropped
     /// future have the same effects as with `run`.
@@ -64,15 +64,16 @@ impl Election {
     ///
     /// The work returns [`ControlFlow::Continue`] to resign and campaign again, or
     /// [`ControlFlow::Break`] to end the loop with a value. It should also return when
-    /// [`Term::stop_requested`] completes. How long it has then depends on the reason:
+    /// [`stop_requested`](crate::Held::stop_requested) completes, or a [step](crate::Held::step) is refused. An admitted step may
+    /// finish, unless the leadership is lost. The time beyond that depends on the reason:
     ///
     /// * **The candidate must step down** ([`set_eligible(false)`](Election::set_eligible),
     ///   [`retire`](Election::retire), [`Locks::shutdown`](crate::Locks::shutdown)): the leadership
     ///   is renewed until the work has returned, or until [`grace`](Election::grace) has passed.
     ///   Then it is resigned.
-    /// * **Renewals fail**, and less than [`stop_margin`](Election::stop_margin) is left: the work
-    ///   has until a quarter of this margin is left. Then its future is dropped, so that it ends
-    ///   before the validity does.
+    /// * **Renewals fail**, and less than [`stop_margin`](Election::stop_margin) is left: the work's
+    ///   future is dropped. Work that has asked for the request to stop has until a quarter of this
+    ///   margin is left.
     /// * **A [heartbeat](Election::heartbeat_timeout) is overdue**: the leadership is no longer
     ///   renewed. The work gets the same deadline as when renewals fail, but no more than the
     ///   [`grace`](Election::grace).
@@ -83,15 +84,14 @@ impl Election {
     /// being resigned. The same applies if the work returns while renewals are failing.
     ///
     /// Before it campaigns again, the candidate pauses so that the others get their turn. The pause
-    /// begins once the leadership is free: after the last [work token](Term::working) is dropped,
+    /// begins once the leadership is free: after the last [work token](crate::Held::working) is dropped,
     /// and after the keys have expired if they were not released. It does not wait for a release
     /// that the nodes have not confirmed.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that
     /// blocks its thread, threads and tasks that the work has spawned, or requests that it has
-    /// sent. Do such work in [steps](Term::step), and give a longer job a token from
-    /// [`Term::working`]. Only [`abort_on_overrun`](Election::abort_on_overrun) can stop it after a
-    /// loss. Pass [`Term::epoch`] to resources that can refuse an older one.
+    /// sent. Do such work in [steps](crate::Held::step). Only
+    /// [`abort_on_overrun`](Election::abort_on_overrun) can stop it after a loss. Pass [`Term::epoch`] to resources that can refuse an older one.
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown.
     /// While no quorum of nodes replies, it continues to campaign. It also keeps campaigning while
@@ -161,7 +161,7 @@ impl Election {
                 let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
                 let work = Box::pin(work(leadership.term()));
 
-                let flow = match run_until(runner.deadline(&mut leadership), work).await {
+                let flow = match run_until(runner.cutoff(&mut leadership), work).await {
                     Ok(output) => classify(output),
                     Err(cutoff) => ControlFlow::Continue(WorkEnd::Cancelled(cutoff)),
                 };

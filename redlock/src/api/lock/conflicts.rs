@@ -42,23 +42,19 @@ impl Lock {
             conflicts.warn(Conflict::HoldAbovePeriod { at_least, period });
         }
     }
+}
 
-    /// Warns if the stop margin is too long for this lock, and returns the margin to use.
-    pub(crate) fn fit_stop_margin(&self, wanted: Duration) -> Duration {
-        // Ignore invalid settings here, because the campaign reports them.
-        let Ok((client, _, ttl)) = self.validate() else { return wanted };
-        let (valid, _) = client.settings.split_ttl(ttl);
-        let Some(margin) = long_margin(wanted, valid, client.driver.drift, client.driver.awaits_replicas)
-        else {
-            return wanted;
-        };
+/// Warns if the stop margin is too long for a lock that is valid for `ttl`, and returns the margin
+/// to use.
+pub(super) fn fit_stop_margin(client: &ClientState, wanted: Duration, ttl: Ttl) -> Duration {
+    let driver = &client.driver;
+    let Some(margin) = long_margin(wanted, ttl, driver.drift, driver.awaits_replicas) else { return wanted };
 
-        // The work may need its whole margin, so shorten it only if it would stop a healthy leader
-        // before the next renewal.
-        let used = if margin.precedes_renewal { margin.max_margin } else { wanted };
-        client.driver.conflicts.warn(Conflict::StopMargin { margin, used });
-        used
-    }
+    // The work may need its whole margin, so shorten it only if it would stop a healthy holder
+    // before the next renewal.
+    let used = if margin.precedes_renewal { margin.max_margin } else { wanted };
+    driver.conflicts.warn(Conflict::StopMargin { margin, used });
+    used
 }
 
 /// Warns if `margin` is so long that [`Held::at_risk`] completes even though all renewals succeed.

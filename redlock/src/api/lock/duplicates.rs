@@ -37,9 +37,13 @@ impl Lock {
                 lock.kind = other.kind;
             }
 
+            // A failed job is retried only if each request with a period allows a second start.
+            lock.retries_failed = lock.allows_retry() && other.allows_retry();
+
             // Take the longer duration, because it gives more protection.
             lock.ttl = lock.ttl.max(other.ttl);
             lock.takeover_delay = lock.takeover_delay.max(other.takeover_delay);
+            lock.stop_margin = lock.stop_margin.max(other.stop_margin);
             lock.at_least = lock.at_least.max(other.at_least);
             lock.once_per = lock.once_per.max(other.once_per);
 
@@ -50,6 +54,10 @@ impl Lock {
 
             lock.description = lock.description.take().or_else(|| other.description.clone());
         })
+    }
+
+    fn allows_retry(&self) -> bool {
+        self.retries_failed || self.once_per.is_none()
     }
 
     /// Fails if one of `owners` already holds this lock. That happens when two `Locks` reach the

@@ -14,7 +14,7 @@ use crate::engine::core::ClientState;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::Hold;
 use crate::engine::hold::local_queue::LockKind;
-use crate::engine::period::{self, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
+use crate::engine::period::{self, Job, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
 use crate::id::{Instant, LockName, Ttl};
 use crate::protections::Protections;
 
@@ -79,20 +79,18 @@ impl Lock {
             let started = driver.env.now();
 
             // A lock with `once_per` has one period in each of its groups. For each guard, `ranges`
-            // records which entries of `periods` belong to it.
-            let mut periods = Vec::new();
+            // records which entries of `jobs` belong to it.
+            let mut jobs = Vec::new();
             let mut ranges = Vec::new();
             for (lock, guard) in locks.iter().zip(&guards) {
-                let first = periods.len();
-                if let Some(length) = lock.once_per {
-                    periods.extend(lock.registers(guard).into_iter().map(|register| (register, length)));
-                }
-                ranges.push(first..periods.len());
+                let first = jobs.len();
+                jobs.extend(lock.jobs(guard));
+                ranges.push(first..jobs.len());
             }
 
             // Deliver the guards as part of the start, so that the periods are rolled back if the
             // delivery fails.
-            let (mut guards, starts) = period::start(periods, guards, |guards: &mut Vec<LockGuard>| {
+            let (mut guards, starts) = period::start(jobs, guards, |guards: &mut Vec<LockGuard>| {
                 deliver_if_held(guards, &driver.protections)
             })
             .await
@@ -104,6 +102,14 @@ impl Lock {
 
             Ok(guards)
         })
+    }
+
+    /// The job in each group in which `guard` holds this lock. Empty if the lock has no period.
+    fn jobs(&self, guard: &LockGuard) -> Vec<Job> {
+        let Some(period) = self.once_per else { return Vec::new() };
+
+        let job = |lock| Job { lock, period, retries_failed: self.retries_failed };
+        self.registers(guard).into_iter().map(job).collect()
     }
 
     /// The period register in each group in which `guard` holds this lock.

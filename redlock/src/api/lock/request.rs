@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Lock;
+use super::conflicts::fit_stop_margin;
 use super::failure::{Rivals, explain, is_outage};
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
@@ -149,6 +150,10 @@ impl Lock {
         let (ttl, surplus) = settings.split_ttl(ttl);
         let terms = Terms {
             ttl,
+            max_validity: settings.split_ttl(settings.max_ttl).0,
+            stop_margin: self
+                .stop_margin
+                .map_or(ttl.get() / 4, |wanted| fit_stop_margin(client, wanted, ttl)),
             node_timeout: settings.node_timeout(ttl),
             takeover_delay: self.takeover_delay,
             surplus,

@@ -111,7 +111,7 @@ pub enum NodeSetError {
     #[error(
         "the lock {name} keeps others out for another {} s, but too few nodes of the new set have it, because its \
          holder has stopped renewing it; clients of the new set keep working. Repeat this step when that time is \
-         over, or free the lock with `redlock revoke --force` if its work has stopped",
+         over. If its work has stopped, you can free it with `redlock revoke --force`, using the list of the new set",
         remaining.as_secs() + 1
     )]
     #[non_exhaustive]

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::hold::lease::Hold;
+use crate::engine::hold::lease::{Hold, Lease};
 use crate::engine::hold::local_queue::{LocalQueues, LockKey};
-use crate::engine::hold::renewal::{Renewal, RenewalTicket};
-use crate::engine::hold::wait_queue::Enqueued;
+use crate::engine::hold::pending_release::PendingRelease;
+use crate::engine::hold::renewal::Renewal;
 use crate::id::Instant;
 use crate::protocol::yielding::{self, Gap};
 
@@ -18,8 +18,7 @@ pub(super) struct DelayedRelease {
     pub(super) key: LockKey,
     pub(super) local_queues: Arc<LocalQueues>,
     pub(super) renewal: Arc<Renewal>,
-    pub(super) ticket: Option<RenewalTicket>,
-    pub(super) enqueued: Option<Enqueued>,
+    pub(super) pending: PendingRelease,
     /// How often other processes poll for the lock. `None` if a wait queue gives them their turn.
     pub(super) poll_interval: Option<Duration>,
 }
@@ -43,16 +42,7 @@ impl DelayedRelease {
         let lease = &self.hold.lease;
         let gap = self.gap();
 
-        if let Some(enqueued) = &self.enqueued {
-            enqueued.leave_with_release(lease.owner);
-        }
-        lease.end_with_guard();
-
-        // The next waiter's request must follow the release.
-        drop(self.enqueued);
-        if let Some(ticket) = self.ticket {
-            self.renewal.remove(ticket);
-        }
+        self.pending.begin(lease, &self.renewal, Lease::end_with_guard);
         self.local_queues.released(&self.key, lease, gap, lease.env());
         self.hold.notify_watchers();
     }

@@ -9,6 +9,7 @@ mod hold;
 mod release;
 mod requests;
 mod state;
+mod stopping;
 mod subscription;
 mod tokens;
 mod unsent;
@@ -34,6 +35,7 @@ use crate::node::{LockMode, Ticket};
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome, State};
 use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
+use crate::protocol::safety::stop::Check;
 use crate::telemetry::{LockEvent, events};
 
 pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
@@ -71,7 +73,7 @@ pub(crate) struct Lease {
     /// Wakes the tasks that watch this lease. It fires when the state changes or a failed acquire
     /// gets a late reply. It also fires when a guard ends before its work tokens, and when the last
     /// of those is dropped. And it fires when the extensions that a new description waits for have
-    /// been sent.
+    /// been sent, and when a report about the work can change when that work must stop.
     changed: Notify,
 }
 
@@ -97,14 +99,6 @@ struct Inner {
     tokens: Tokens,
 }
 
-/// The result of checking a condition that a task waits for.
-enum Check<T> {
-    /// The wait ends with this result.
-    Done(T),
-    /// Check again at this time, even if the lease has not changed.
-    RepeatAt(Instant),
-}
-
 impl Lease {
     fn inner(&self) -> MutexGuard<'_, Inner> {
         lock(&self.inner)
@@ -124,7 +118,7 @@ impl Lease {
 
     /// Whether all renewals have stopped because a shutdown has returned.
     pub(crate) fn is_renewal_frozen(&self) -> bool {
-        self.driver.renewal().is_some_and(|renewal| renewal.is_frozen())
+        !self.is_forked() && self.driver.renewal().is_some_and(|renewal| renewal.is_frozen())
     }
 
     /// The ticket that the acquire carried.
@@ -251,10 +245,16 @@ impl Lease {
             None => {}
         }
 
-        if let Some(Change::Ended { lost: Some(reason), .. }) = change
-            && self.may_log(LockEvent::Lost)
-        {
-            events::lock_lost(&self.name, reason);
+        match change {
+            Some(Change::Ended { lost: Some(reason), is_new_loss: true, .. })
+                if self.may_log(LockEvent::Lost) =>
+            {
+                events::lock_lost(&self.name, &reason);
+            }
+            Some(Change::GivenUp(reason)) if self.may_log(LockEvent::Lost) => {
+                events::lock_given_up(&self.name, reason);
+            }
+            _ => {}
         }
     }
 
@@ -267,8 +267,12 @@ impl Lease {
                 meters.handed_off(now.saturating_since(held_since));
                 self.changed.notify_waiters();
             }
-            Change::Ended { lost, held_since } => {
+            Change::GivenUp(reason) => meters.lost(reason),
+            Change::Ended { lost, is_new_loss, held_since } => {
                 meters.ended(lost, || now.saturating_since(held_since));
+                if is_new_loss && let Some(reason) = lost {
+                    meters.lost(reason);
+                }
                 self.changed.notify_waiters();
             }
         }
@@ -357,7 +361,11 @@ impl Lease {
                 Check::RepeatAt(at) => at,
             };
 
-            futures::future::select(changed, self.driver.env.sleep_until(repeat_at)).await;
+            if repeat_at == Instant::NEVER {
+                changed.await;
+            } else {
+                futures::future::select(changed, self.driver.env.sleep_until(repeat_at)).await;
+            }
         }
     }
 }

@@ -55,6 +55,9 @@ impl OpenLeases {
 
             if lease.state() != LockState::Released {
                 lease.keep_queue_entries();
+
+                // A leader is now asked to stop.
+                lease.hold().notify_watchers();
                 continue;
             }
 

@@ -200,7 +200,7 @@ impl Renewal {
 
     /// Stops renewing, but keeps watching each lease until it expires. A shutdown does this for
     /// guards that are still alive, because releasing them would let others in while their holders
-    /// may still be working.
+    /// may still be working. A long step is still renewed until its stated end.
     pub(crate) fn freeze(&self) {
         self.schedule().frozen = true;
     }
@@ -508,7 +508,8 @@ async fn renew(lease: &Arc<Lease>, ticket: RenewalTicket, frozen: bool) -> Renew
     lease.handle(Event::Tick);
 
     // A lease that is no longer renewed stays in the schedule, so that its expiry is reported.
-    if (frozen || lease.park_if_stopped(ticket)) && lease.state().held().is_ok() {
+    let is_frozen = frozen && !lease.inspect(|machine, _| machine.step_needs_renewal());
+    if (is_frozen || lease.park_if_stopped(ticket)) && lease.state().held().is_ok() {
         return RenewalResult::At(lease.inspect(|machine, _| machine.lost_at()));
     }
 

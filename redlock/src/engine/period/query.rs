@@ -37,7 +37,7 @@ pub struct Period {
     pub remaining: Duration,
 }
 
-/// A query for periods has failed, or a period may not have been given back.
+/// A query for periods has failed, or the change of a period was not confirmed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeriodError {
@@ -58,10 +58,10 @@ pub enum PeriodError {
         /// The nodes that have refused, with the reasons.
         nodes: Vec<NodeError>,
     },
-    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may
-    /// or may not have ended.
+    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period) or
+    /// [`mark_succeeded`](crate::Held::mark_succeeded). The job may or may not be due.
     #[error(
-        "it is unknown whether the period of {name} was reset: no quorum has confirmed it ({})",
+        "it is unknown whether {name} is due: no quorum has confirmed the change of its period ({})",
         Nodes(nodes)
     )]
     Unconfirmed {

@@ -13,13 +13,19 @@ use crate::engine::fleet::{Driver, IndexedReply, count_validated};
 use crate::id::{Instant, LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodScope, PeriodWrite};
 use crate::protocol::RequestKind;
-use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
+use crate::protocol::safety::period::{
+    Reading, awaited_nodes, cancellation, confirms_success, is_outranked, is_quorum,
+};
 use crate::protocol::safety::validation::{Purpose, Validated};
 use crate::telemetry::log::Route;
 use crate::telemetry::rounded;
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
+/// The pause before the record of a success is written again, after those rounds have failed.
+const SUCCESS_PAUSE: Duration = Duration::from_millis(250);
+
+const NOT_STORED: &str = "the node has not stored the period record";
 
 /// The record that each node has after a request, in order of arrival.
 type Replies = Vec<IndexedReply<Validated<Option<PeriodRecord>>>>;
@@ -32,6 +38,8 @@ pub(crate) struct Register {
     pub(super) scope: PeriodScope,
     pub(super) timeout: Duration,
     pub(super) kind: RequestKind,
+    /// Whether its writes report the success of a job.
+    pub(super) writes_success: bool,
 }
 
 /// Too few nodes have read or stored a record.
@@ -53,6 +61,7 @@ impl Register {
             scope: PeriodScope::OwnPrefix,
             timeout,
             kind: RequestKind::FollowUp,
+            writes_success: false,
         }
     }
 
@@ -109,14 +118,38 @@ impl Register {
         )
     }
 
+    /// Sends the record of a job that has succeeded to all nodes. Repeats a failed write for up to
+    /// `patience`, because the job would run again if a short outage lost the record.
+    pub(super) async fn write_success(
+        &self,
+        start: &PeriodRecord,
+        patience: Duration,
+    ) -> Result<(), NoQuorum> {
+        let env = &self.driver.env;
+        let deadline = env.now().saturating_add(patience);
+        let register = Self { writes_success: true, ..self.clone() };
+
+        // Wait for all nodes, because those that were silent at the job's start may be back.
+        let all = Vec::from_iter(0..self.driver.nodes().len());
+        loop {
+            let replies = register.run_until_quorum(Some(start), &all).await;
+            let result = self.confirm(replies, |stored| confirms_success(start, stored), NOT_STORED);
+
+            let next_attempt = env.now().saturating_add(SUCCESS_PAUSE);
+            if result.is_ok() || next_attempt >= deadline {
+                return result;
+            }
+            env.sleep_until(next_attempt).await;
+        }
+    }
+
     /// Sends the cancellation of a start to all nodes. Waits as [`write`](Self::write) does.
     pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(&cancellation(start)), responsive).await;
 
         // Accept any stored record that is newer than `start`, even one from another holder,
         // because it ends our period just as the cancellation does.
-        let detail = "the node has not stored the period record";
-        self.confirm(replies, |stored| is_outranked(start, stored), detail)
+        self.confirm(replies, |stored| is_outranked(start, stored), NOT_STORED)
     }
 
     /// Succeeds if a quorum of nodes replied with a record that `is_expected` accepts. Otherwise
@@ -193,7 +226,10 @@ impl Register {
         Box::pin(async move {
             let driver = &self.driver;
             let validator = driver.query_validator(Purpose::Record);
-            let write = record.map(|record| PeriodWrite::new(record.clone(), self.now()));
+            let write = record.map(|record| PeriodWrite {
+                is_success: self.writes_success,
+                ..PeriodWrite::new(record.clone(), self.now())
+            });
             let request = PeriodRequest { name: self.name.clone(), write };
 
             let started = driver.time_round();

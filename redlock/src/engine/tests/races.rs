@@ -87,7 +87,7 @@ fn extension_does_not_bring_back_the_previous_value() {
         let (election, leadership) = race.leader();
         let term = leadership.term();
 
-        let (verified, proclaimed) = race.run(leadership.verify(), async move { term.proclaim("new").await });
+        let (verified, proclaimed) = race.run(leadership.extend(), async move { term.proclaim("new").await });
 
         assert!(verified.is_ok() && proclaimed.is_ok(), "{verified:?}, {proclaimed:?}");
         assert_eq!(race.sim.block_on(election.leader()).unwrap().unwrap().value, "new");

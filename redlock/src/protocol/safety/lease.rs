@@ -13,8 +13,9 @@
 //! Callers in one process may use a lease in turn. Each turn is a *hold*, with its own fencing
 //! token. The acquisition reserves all these tokens up front, as a range called the *span*.
 //!
-//! An abandoned [step](super::step) can delay the release. The last hold then ends for its holder,
-//! but the lease stays `Held` and is renewed until the step's time is over.
+//! An abandoned [step](super::step) can delay the release, and so can work that ends within its
+//! [stop margin](super::stop). The last hold then ends for its holder, but the lease stays `Held`
+//! and is renewed until that time is over.
 
 mod event;
 mod expiry;
@@ -23,16 +24,19 @@ mod rounds;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod work;
 
 use std::time::Duration;
 
 use super::ending::{Ending, Safeguards, may_release};
 use super::session::LockSession;
+use super::stop::WorkState;
 use super::validation::Validated;
 use crate::id::{FencingToken, Instant, Ttl};
 use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
 pub(crate) use rounds::{Acquire, Extension, Length};
+pub(crate) use steps::StepRequest;
 use steps::Steps;
 
 /// The maximum number of handoffs of one lease.
@@ -50,6 +54,10 @@ const LOSS_LEAD_TIME: Duration = Duration::from_millis(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Terms {
     pub(crate) ttl: Ttl,
+    /// The longest validity that a long step may gain. The restart guard protects no more.
+    pub(crate) max_validity: Ttl,
+    /// The part of the validity that is kept free of work, for requests that are in flight.
+    pub(crate) stop_margin: Duration,
     pub(crate) node_timeout: Duration,
     /// The takeover delay that the caller has asked for.
     pub(crate) takeover_delay: Duration,
@@ -115,7 +123,7 @@ enum Renewal {
     Unlimited,
     /// No renewal starts after this time.
     Until(Instant),
-    /// No renewal starts, because the work of the holder has stalled.
+    /// No renewal starts, because work tokens have outlasted their grace.
     Stalled,
 }
 
@@ -137,6 +145,10 @@ pub(crate) struct LeaseMachine {
     /// How the work of the current hold ends, as far as its holder has reported it.
     ending: Ending,
     steps: Steps,
+    /// The time until which every extension keeps the keys, for the latest long step.
+    covered_until: Option<Instant>,
+    /// `None` until something is reported about the work of the current hold.
+    work: Option<Box<WorkState>>,
     /// Whether the latest extension has failed.
     is_in_outage: bool,
     /// The token of the current hold.
@@ -159,11 +171,12 @@ impl LeaseMachine {
         let old_valid_until = self.session.valid_until();
         let old_held_since = self.held_since;
         let was_closing = self.session.is_closing();
+        let was_given_up = self.given_up().is_some();
 
         let outcome = self.apply(event, now);
         self.assert_invariants(old_state, old_token, old_valid_until);
 
-        let change = self.change_since(old_state, old_held_since);
+        let change = self.change_since(old_state, old_held_since, was_given_up);
         let begins_release = !was_closing && self.session.is_closing();
 
         // Collect the requests first. Otherwise a release that has not sent anything yet would
@@ -175,7 +188,7 @@ impl LeaseMachine {
     }
 
     /// The change to report for an event that arrived in `old_state`.
-    fn change_since(&self, old_state: State, held_since: Instant) -> Option<Change> {
+    fn change_since(&self, old_state: State, held_since: Instant, was_given_up: bool) -> Option<Change> {
         // Report the end of a lease only once, and only if the lease was ever granted.
         if old_state.has_ended() {
             return None;
@@ -187,8 +200,16 @@ impl LeaseMachine {
 
         match self.state {
             State::Offered if old_state == State::Held => Some(Change::HandedOff { held_since }),
-            State::Lost { reason, .. } => Some(Change::Ended { lost: Some(reason), held_since }),
-            State::Released => Some(Change::Ended { lost: None, held_since }),
+            State::Lost { .. } | State::Released if was_given_up => {
+                Some(Change::Ended { lost: self.given_up(), is_new_loss: false, held_since })
+            }
+            State::Lost { reason, .. } if !self.has_covered_delay() => {
+                Some(Change::Ended { lost: Some(reason), is_new_loss: true, held_since })
+            }
+            State::Lost { .. } | State::Released => {
+                Some(Change::Ended { lost: None, is_new_loss: false, held_since })
+            }
+            State::Held if !was_given_up => self.given_up().map(Change::GivenUp),
             State::Acquiring | State::Undelivered | State::Held | State::Offered => None,
         }
     }
@@ -241,17 +262,16 @@ impl LeaseMachine {
             Event::SetAside => self.set_aside(now),
             Event::Begin(terms) => return self.begin(terms, now),
 
-            // A destructor of the cancelled work may have left the keys to expire.
-            Event::CutShort if self.ending == Ending::Unfinished => {}
-            Event::CutShort => self.ending = Ending::CutShort,
+            Event::Supervise => return Outcome::Supervised(self.supervise(now)),
+            Event::EndWork { has_failed } => self.end_work(has_failed, now),
+            Event::CutShort => self.cut_short(),
             Event::LetExpire => self.ending = Ending::Unfinished,
             Event::AbandonStep(longest) => self.abandon_step(longest, now),
             Event::DelayRelease => return self.delay_release(now),
             Event::Release => return self.release(now),
             Event::Drop => self.drop_guard(now),
             Event::Abandon => self.abandon(),
-            // The holder may still be working, so only stop further handoffs.
-            Event::Shutdown if self.is_delivered() => self.handoffs = None,
+            Event::Shutdown if self.is_delivered() => self.shut_down_holder(now),
             Event::Shutdown => self.abandon(),
         }
 
@@ -394,7 +414,7 @@ impl LeaseMachine {
     /// The reason to report when the validity has ended: renewals were stopped on purpose, or they
     /// have failed.
     fn expiry_reason(&self, now: Instant) -> LostReason {
-        if self.renewal == Renewal::Stalled {
+        if self.is_stalled(now) {
             return LostReason::Stalled;
         }
         if !self.may_renew(now) {
@@ -455,12 +475,13 @@ impl LeaseMachine {
         self.session.valid_until().saturating_sub(lead)
     }
 
+    /// Whether a renewal may start. An admitted step outranks the renewal limit, but not a stall.
     pub(crate) fn may_renew(&self, now: Instant) -> bool {
-        match self.renewal {
-            Renewal::Unlimited => true,
-            Renewal::Until(limit) => now < limit,
-            Renewal::Stalled => false,
-        }
+        !self.is_stalled(now) && (!self.is_past_renew_limit(now) || self.step_needs_renewal())
+    }
+
+    fn is_past_renew_limit(&self, now: Instant) -> bool {
+        matches!(self.renewal, Renewal::Until(limit) if now >= limit)
     }
 
     pub(crate) fn state(&self) -> State {

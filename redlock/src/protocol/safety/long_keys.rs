@@ -6,20 +6,26 @@
 
 use std::time::Duration;
 
-use super::query::Content;
+use super::query::{Content, Key};
 use crate::id::OwnerId;
 use crate::protocol::Quorum;
 
 /// Keys whose remaining times differ by at most this much count as ending together. One request
-/// reaches the nodes at different times, and so does the read.
-const MAX_SKEW: Duration = Duration::from_secs(1);
+/// reaches the nodes at different times, and so does the read. Stores that count whole seconds add
+/// up to three.
+const MAX_SKEW: Duration = Duration::from_secs(4);
 
-/// The owners whose key outlasts `max_ttl` on any of these nodes. A key without an expiry belongs
-/// to another program, and would never end.
+/// Whether a key outlasts `max_ttl`. One without an owner token or an expiry belongs to another
+/// program.
+pub(crate) fn is_long(key: &Key, max_ttl: Duration) -> bool {
+    key.owner.token().is_some() && key.remaining > Some(max_ttl.saturating_add(MAX_SKEW))
+}
+
+/// The owners that have a long key on any of these nodes.
 pub(crate) fn long_owners(nodes: &[Content], max_ttl: Duration) -> Vec<OwnerId> {
     let mut owners = Vec::new();
     for key in nodes.iter().flat_map(Content::keys) {
-        if key.remaining > Some(max_ttl) && !owners.contains(&key.owner) {
+        if is_long(key, max_ttl) && !owners.contains(&key.owner) {
             owners.push(key.owner);
         }
     }
@@ -29,11 +35,12 @@ pub(crate) fn long_owners(nodes: &[Content], max_ttl: Duration) -> Vec<OwnerId> 
 /// How long the owner's keys block the nodes of a new set, although no quorum of them keeps them
 /// for that time. Only keys on a quorum are sure to block the set after the next change too.
 pub(crate) fn time_without_quorum(owner: OwnerId, nodes: &[Content], quorum: Quorum) -> Option<Duration> {
-    time_on_fewer_than(quorum.size(), owner, nodes, quorum)
+    time_between(quorum.blocking(), quorum.size(), owner, nodes)
 }
 
 /// How long it takes until any one node may restart empty without freeing the owner's lock. The
-/// node's quarantine covers the last `max_ttl`.
+/// node's quarantine covers the last `max_ttl`. That also goes for a single key that a release has
+/// missed, because each restart can leave another, and together they block the lock.
 pub(crate) fn time_without_spare(
     owner: OwnerId,
     nodes: &[Content],
@@ -41,18 +48,19 @@ pub(crate) fn time_without_spare(
     max_ttl: Duration,
 ) -> Option<Duration> {
     let with_spare = (quorum.blocking() + 1).min(quorum.nodes());
-    let time = time_on_fewer_than(with_spare, owner, nodes, quorum)?;
+    let time = time_between(1, with_spare, owner, nodes)?;
 
     time.checked_sub(max_ttl)
 }
 
-/// How long the owner's keys may keep others out, unless `needed` nodes keep them for that long.
-fn time_on_fewer_than(needed: usize, owner: OwnerId, nodes: &[Content], quorum: Quorum) -> Option<Duration> {
+/// How long `blocking` nodes may have the owner's keys, unless `needed` nodes keep them for that
+/// long.
+fn time_between(blocking: usize, needed: usize, owner: OwnerId, nodes: &[Content]) -> Option<Duration> {
     let times: Vec<Option<Duration>> = nodes.iter().map(|node| remaining(owner, node)).collect();
     let longest = times.iter().flatten().max().copied()?;
 
     // An unknown node may have the key, but we cannot rely on it.
-    let blocks_for = time_on(quorum.blocking(), times.iter().map(|time| time.unwrap_or(longest)));
+    let blocks_for = time_on(blocking, times.iter().map(|time| time.unwrap_or(longest)));
     let is_kept_for = time_on(needed, times.iter().map(|time| time.unwrap_or_default()));
 
     (blocks_for > is_kept_for.saturating_add(MAX_SKEW)).then_some(blocks_for)
@@ -110,7 +118,7 @@ mod tests {
         for (seconds, expected) in [
             (&[600, 0][..], Some(600)),
             (&[600, 600], None),
-            (&[600, 599], None),
+            (&[600, 596], None),
             (&[600, 5], Some(600)),
             (&[600, 600, 0], None),
             (&[600, 0, 0], None),
@@ -132,7 +140,8 @@ mod tests {
             (&[600, 600, 0], Some(570)),
             (&[600, 600, SILENT], Some(570)),
             (&[29, 29, 0], None),
-            (&[600, 0, 0], None),
+            (&[600, 0, 0], Some(570)),
+            (&[600, 0, 0, 0, 0], Some(570)),
             (&[600, 600, 600, 600, 0], None),
             (&[600, 600, 600, 0, 0], Some(570)),
         ] {
@@ -156,7 +165,7 @@ mod tests {
         let permanent = Content::Writer(Key { remaining: None, ..key(TOKEN, 0) });
 
         assert_eq!(long_owners(&[permanent], MAX_TTL), []);
-        assert_eq!(long_owners(&nodes(&[30, 0]), MAX_TTL), []);
-        assert_eq!(long_owners(&nodes(&[31, 31]), MAX_TTL), [OwnerId::from(&TOKEN)]);
+        assert_eq!(long_owners(&nodes(&[34, 0]), MAX_TTL), []);
+        assert_eq!(long_owners(&nodes(&[35, 35]), MAX_TTL), [OwnerId::from(&TOKEN)]);
     }
 }

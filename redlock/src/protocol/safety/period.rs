@@ -178,6 +178,12 @@ pub(crate) fn is_outranked(start: &PeriodRecord, stored: &PeriodRecord) -> bool 
     stored.version > start.version
 }
 
+/// Whether a node confirms the success of the job that began with `start`: it stores that record,
+/// or one that would have replaced it anyway.
+pub(crate) fn confirms_success(start: &PeriodRecord, stored: &PeriodRecord) -> bool {
+    stored.version >= start.version
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,6 +217,13 @@ mod tests {
         for next in [start(None, 8, 200, 10), start(Some(&own), 1, 200, 10)] {
             assert!(is_outranked(&own, &next) && !is_outranked(&next, &cancellation(&own)));
         }
+    }
+
+    #[test]
+    fn success_is_confirmed_by_its_own_record_or_a_later_one() {
+        let own = start(None, 7, 100, 10);
+        assert!(confirms_success(&own, &own) && confirms_success(&own, &start(None, 8, 200, 10)));
+        assert!(!confirms_success(&own, &cancellation(&start(None, 6, 50, 10))));
     }
 
     #[test]

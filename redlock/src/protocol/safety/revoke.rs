@@ -5,6 +5,7 @@
 //! validity has ended (docs/protocol.md, "Revoking"). Each reader of a shared lock is revoked in
 //! this way. The end of the lock is always confirmed by replies, never inferred from elapsed time.
 
+pub(crate) mod force;
 #[cfg(test)]
 mod tests;
 
@@ -215,8 +216,9 @@ impl Revocation {
                 self.token = token;
             }
 
-            // Cap the remaining time at `max_ttl`, because a foreign client may have removed the
-            // key's expiry.
+            // Cap the remaining time at `max_ttl`, which covers every validity, because a foreign
+            // client may have removed the key's expiry. A node with a longer key keeps the
+            // tombstone for that long anyway.
             let remaining = key.remaining.unwrap_or(max_ttl).min(max_ttl);
             self.expires = self.expires.max(now.saturating_add(remaining));
         }
@@ -274,6 +276,17 @@ impl Revocation {
         let nodes =
             (0..snapshot.nodes.len()).filter(|&node| self.needs_tombstone(&snapshot.nodes[node], ttl));
         (nodes.collect(), ttl)
+    }
+
+    /// The nodes that still have the owner's own key.
+    pub(crate) fn nodes_with_key(&self, snapshot: &Snapshot) -> Vec<usize> {
+        (0..snapshot.nodes.len()).filter(|&node| self.key(&snapshot.nodes[node]).is_some()).collect()
+    }
+
+    /// Whether a node's reply shows that it has neither the owner's key nor its tombstone.
+    pub(crate) fn is_gone_from(&self, node: &NodeReply) -> bool {
+        !matches!(node.content, Content::Unknown | Content::Anonymous)
+            && self.key_or_tombstone(node).is_none()
     }
 
     fn needs_tombstone(&self, node: &NodeReply, ttl: Duration) -> bool {

@@ -1,14 +1,19 @@
 //! A holder's work takes effect after its lock has gone to another client.
 
+use std::cell::Cell;
+use std::future::pending;
 use std::thread;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use futures::executor::block_on;
-use redlock::Instant;
+use redlock::{Instant, RunError};
 use redlock_testkit::network::Direction;
+use redlock_testkit::support::LIMIT;
 
 use super::fixture::NAME;
 use super::{Fixture, Result, Scenario, bad_if, scenario};
+use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("cut-off-between-steps", cut_off_between_steps)
@@ -20,6 +25,34 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("any lock that is released when its work returns an error")
         .patient()
         .kills(&["step_delay"]),
+    scenario("cut-off-in-long-step", cut_off_in_long_step)
+        .about("a holder is cut off during a statement that outlasts the TTL, and the next holder starts beside it")
+        .source("any schema migration under a lock with a TTL")
+        .ttl(2_000)
+        .kills(&["long_step_keys"]),
+    scenario("amnesia-in-long-step", amnesia_in_long_step)
+        .about("the nodes forget a long step, and grant the lock again while its holder still relies on it")
+        .source("any lock whose TTL exceeds the time that a restarted node waits")
+        .ttl(2_000)
+        .kills(&["long_step_validity"]),
+    scenario("forced-too-early", forced_too_early)
+        .about("an operator frees the lock of a long step, although its holder is only cut off and still relies on it")
+        .source("any lock that is freed by deleting its key")
+        .ttl(2_000)
+        .kills(&["revoke_wait"]),
+    scenario("write-in-flight", write_in_flight)
+        .about("work is cancelled only when its lock expires, so its last write lands under the next holder")
+        .source("any lock that cancels its work at the loss")
+        .kills(&["cancel_at_margin"]),
+    scenario("release-within-margin", release_within_margin)
+        .about("work stops a margin before its lock expires, but its release lets the next holder in at once")
+        .source("any lock that is released after its work was told to stop")
+        .kills(&["margin_delay"]),
+    scenario("deploy-during-step", deploy_during_step)
+        .about("a leader that steps down is cancelled between a payment and its record, and the next one pays again")
+        .source("any election with a fixed grace period")
+        .patient()
+        .kills(&["step_finishes"]),
 ];
 
 /// The time that each step really takes. It is short, so that the last one begins as late as the
@@ -63,4 +96,104 @@ fn late_write(fixture: &Fixture) -> Result {
         fixture.keep_trying(&other.lock(NAME)).is_some(),
         "another client has the lock while the write may still land",
     )
+}
+
+fn cut_off_in_long_step(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire(&locks)?;
+    let longest = fixture.ttl() * 3;
+
+    let began = Instant::now();
+    let _step = guard.long_step_blocking(longest)?;
+    fixture.cut(0, Direction::Both);
+
+    let available = fixture.acquire(&other)?.acquired_at().saturating_since(began);
+    bad_if(
+        available < longest,
+        format!("a step of {longest:?} had only {available:.0?} before the next holder"),
+    )
+}
+
+fn amnesia_in_long_step(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire(&locks)?;
+
+    let _step = guard.long_step_blocking(2 * LIMIT)?;
+    fixture.cut(0, Direction::Both);
+    fixture.act_on(0..fixture.nodes(), Action::Flush)?;
+
+    let _rival = fixture.acquire(&other)?;
+    bad_if(guard.is_valid(), "the holder of a long step relies on a lock that another client has")
+}
+
+fn forced_too_early(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire(&locks)?;
+
+    let _step = guard.long_step_blocking(2 * LIMIT)?;
+    fixture.cut(0, Direction::Both);
+    block_on(other.force_revoke(NAME))?;
+
+    let _rival = fixture.acquire(&other)?;
+    bad_if(guard.is_valid(), "a forced revocation has freed a lock within its validity")
+}
+
+fn write_in_flight(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+
+    let result = block_on(locks.lock(NAME).wait_at_most(LIMIT).run(|_| {
+        fixture.cut(0, Direction::Both);
+        pending::<()>()
+    }));
+    let cancelled_at = Instant::now();
+    if let Err(RunError::Acquire(error)) = result {
+        return Err(error.into());
+    }
+
+    // Half of the stop margin allows for a late cancellation.
+    let available = fixture.acquire(&other)?.acquired_at().saturating_since(cancelled_at);
+    bad_if(available < fixture.ttl() / 8, format!("the last write had only {available:.0?} to land"))
+}
+
+fn release_within_margin(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire_unrenewed(&locks)?;
+
+    block_on(guard.stop_requested());
+    let valid_until = guard.valid_until();
+    block_on(guard.finish());
+
+    let early = valid_until.saturating_since(fixture.acquire(&other)?.acquired_at());
+    bad_if(!early.is_zero(), format!("the next holder has taken {early:.0?} of the stop margin"))
+}
+
+fn deploy_during_step(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let election = &locks.election(NAME).grace(ACTUAL_STEP);
+    let is_recorded = &Cell::new(false);
+
+    block_on(election.keep_running(|term| async move {
+        let step = term.step(fixture.ttl() / 2);
+        election.retire();
+        let step = step?;
+
+        // The payment takes much longer than the grace.
+        let (paid, payment) = oneshot::channel::<()>();
+        thread::spawn(move || {
+            thread::sleep(50 * ACTUAL_STEP);
+            drop(paid);
+        });
+        let _ = payment.await;
+
+        is_recorded.set(true);
+        step.done();
+        Ok::<_, redlock::StepError>(())
+    }))?;
+
+    bad_if(!is_recorded.get(), "a leader was cancelled within the stated time of its step")
 }

@@ -115,7 +115,7 @@ impl Candidate {
 
     fn draw_plan(&mut self, term: &Term) -> WorkPlan {
         let is_last = self.state.campaign().is_after_faults;
-        let ttl = term.valid_until().saturating_since(term.since());
+        let ttl = term.valid_until().saturating_since(term.acquired_at());
         let ignores_stop = self.rng.random_bool(0.5);
         let steps_down = self.rng.random_bool(0.5);
 
@@ -176,7 +176,9 @@ impl ActiveTerm {
 
         let token = Some(term.epoch().get());
         let valid_until = term.valid_until().as_nanos();
-        or_exit(state.journal.note_at(term.since(), ClientEvent::Acquired { hold, token, valid_until }));
+        or_exit(
+            state.journal.note_at(term.acquired_at(), ClientEvent::Acquired { hold, token, valid_until }),
+        );
 
         let watcher = thread::Builder::new().name("term".to_owned()).spawn({
             let term = term.clone();

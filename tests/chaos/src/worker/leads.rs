@@ -58,7 +58,7 @@ fn lead_term(
 ) -> io::Result<()> {
     let token = Some(leadership.epoch().get());
     let valid_until = leadership.valid_until().as_nanos();
-    journal.note_at(leadership.since(), ClientEvent::Acquired { hold, token, valid_until })?;
+    journal.note_at(leadership.acquired_at(), ClientEvent::Acquired { hold, token, valid_until })?;
 
     let watcher = thread::Builder::new().name("term".to_owned()).spawn({
         let term = leadership.term();

@@ -150,6 +150,7 @@ scenarios! {
     revoked_too_late [revoke_seen];
     revoked_while_working [revoke_keeps_out];
     late_write [step_delay];
+    deploy_during_step [step_finishes];
 }
 
 // In these, a step must end before a lock expires or a node times out.
@@ -157,6 +158,11 @@ scenarios! {
     SECOND_TIER:
     paused_client;
     cut_off_between_steps [step_validity];
+    cut_off_in_long_step [long_step_keys];
+    amnesia_in_long_step [long_step_validity];
+    forced_too_early [revoke_wait];
+    write_in_flight [cancel_at_margin];
+    release_within_margin [margin_delay];
     file_stopped_holder: native;
     leader_stopped;
     flush [marker_check quarantine quarantine_from_marker];

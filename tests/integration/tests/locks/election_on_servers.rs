@@ -8,7 +8,7 @@ use redlock::backend::memory::MemoryNode;
 use redlock::node::Node;
 use redlock::testing::real_env;
 use redlock::testing::servers::{MemcachedServer, RedisServer, ZooKeeperEnsemble};
-use redlock::{LeadershipState, LostReason, Observation};
+use redlock::{LockState, LostReason, Observation};
 use redlock_testkit::support::{SHORT_TTL, patient};
 
 /// Long enough for sessions and leases that count whole seconds.
@@ -42,7 +42,7 @@ fn election_works_on_every_kind_of_node() {
 
     let mut leadership = block_on(elections[0].campaign()).unwrap();
     assert!(block_on(elections[1].try_campaign()).unwrap().is_none());
-    block_on(leadership.verify()).unwrap();
+    block_on(leadership.extend()).unwrap();
     block_on(leadership.proclaim("http://one:8080")).unwrap();
     let leader = block_on(elections[2].leader()).unwrap().unwrap();
     assert_eq!((&leader.candidate, leader.epoch), (elections[0].candidate(), leadership.epoch()));
@@ -57,7 +57,7 @@ fn election_works_on_every_kind_of_node() {
     assert_eq!((&observed.candidate, observed.epoch), (&leader.candidate, leader.epoch));
 
     block_on(leadership.resign()).unwrap();
-    assert_eq!(leadership.state(), LeadershipState::Resigned);
+    assert_eq!(leadership.state(), LockState::Released);
     let next = block_on(elections[1].campaign()).unwrap();
     assert!(next.epoch() > leadership.epoch());
     let leader = block_on(elections[2].leader()).unwrap().unwrap();
@@ -67,9 +67,9 @@ fn election_works_on_every_kind_of_node() {
     block_on(other.shutdown(Duration::ZERO));
     let last = block_on(elections[0].campaign()).unwrap();
     assert!(last.epoch() > next.epoch());
-    assert_eq!(next.state(), LeadershipState::Lost(LostReason::Expired));
+    assert_eq!(next.state(), LockState::Lost(LostReason::Expired));
     // A loss is reported a millisecond early.
-    assert!(last.since().saturating_add(Duration::from_millis(1)) >= next.valid_until());
+    assert!(last.acquired_at().saturating_add(Duration::from_millis(1)) >= next.valid_until());
     drop(next);
-    assert_eq!(last.state(), LeadershipState::Leading, "what was lost takes nothing along");
+    assert_eq!(last.state(), LockState::Held, "what was lost takes nothing along");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
-use redlock::{Election, Health, LeadershipState, LostReason, StopReason};
+use redlock::{Election, Health, LockState, LostReason, StopReason};
 use redlock_testkit::support::{self, SHORT_TTL, eventually};
 
 const TIMEOUT: Duration = Duration::from_millis(300);
@@ -32,7 +32,7 @@ fn leader_with_a_deadlocked_runtime_steps_down() {
     let term = terms.recv().unwrap();
 
     let next = candidate(&fleet).heartbeat_timeout(Duration::MAX).blocking().campaign().unwrap();
-    assert_eq!(term.state(), LeadershipState::Lost(LostReason::Stalled));
+    assert_eq!(term.state(), LockState::Lost(LostReason::Stalled));
     assert!(next.epoch() > term.epoch());
     assert!(matches!(stuck.health(), Health::Stalled { .. }));
     next.heartbeat();

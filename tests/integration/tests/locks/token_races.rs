@@ -7,7 +7,6 @@ use std::thread::{self, Scope};
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::testing::held_of;
 use redlock::testing::servers::RedisFleet;
 use redlock::{FencingToken, Held, Locks, Working};
 use redlock_testkit::support;
@@ -63,8 +62,11 @@ fn work_with_late_tokens(resource: &Resource, held: &Held) {
 
 /// Runs a last step after the owner has gone.
 fn work_until_stopped(resource: &Resource, held: &Held, _working: Working) {
-    let loss = block_on(held.stop_requested());
-    resource.check(loss.is_none() && held.is_stop_requested(), "the request to stop was wrong");
+    let reason = block_on(held.stop_requested());
+    resource.check(
+        reason == redlock::StopReason::Resigned && held.is_stop_requested(),
+        "the request to stop was wrong",
+    );
     resource.step(held);
 }
 
@@ -93,7 +95,7 @@ async fn call<'a>(scope: &'a Scope<'a, '_>, resource: &'a Resource, locks: &Lock
             0 => lock.run(async |held| spawn_work(scope, resource, &held)).await.unwrap(),
             1 => {
                 let leadership = election.campaign().await.unwrap();
-                spawn_work(scope, resource, &held_of(&leadership));
+                spawn_work(scope, resource, &Held::clone(&leadership));
             }
             _ => {
                 let guard = lock.acquire().await.unwrap();

@@ -132,8 +132,8 @@ fn read_state(election: &Election, term: &Term) {
     term.at_risk(Duration::ZERO).now_or_never();
     term.stop_requested().now_or_never();
     term.is_stop_requested();
-    redlock::testing::held_of(term).stop_requested().now_or_never();
-    redlock::testing::held_of(term).is_stop_requested();
+    term.stop_requested().now_or_never();
+    term.is_stop_requested();
     term.renewal_error();
     term.heartbeat();
     election.set_eligible(election.is_eligible());
@@ -172,7 +172,7 @@ fn child_waits_for_no_mutex_of_its_parent() {
                 let results = [
                     term.valid_until() <= locks.env().now(),
                     election.health() == Health::CannotWin,
-                    block_on(term.verify()).is_err(),
+                    block_on(term.extend()).is_err(),
                     block_on(term.proclaim("child")).is_err(),
                     block_on(election.campaign()).is_err(),
                     block_on(election.leader()).is_err(),
@@ -191,7 +191,7 @@ fn child_waits_for_no_mutex_of_its_parent() {
 
         is_done.store(true, Ordering::Relaxed);
         reader.join().unwrap();
-        block_on(term.verify()).unwrap();
+        block_on(term.extend()).unwrap();
     });
 }
 

@@ -54,7 +54,7 @@ fn types_of_locks_have_their_traits() {
         Value Clone Ord Display Hash: LockName;
         Value Copy PartialEq Default: DriftFactor;
         Value Copy PartialEq Error: InvalidDriftFactor;
-        Value Copy Eq: Health, LeadershipState, LockState, Progress, ShutdownReport;
+        Value Copy Eq: Health, LockState, Progress, ShutdownReport;
         Value Copy Eq Display: Readable<'static>;
         Value Copy Eq Error: InvalidName, InvalidQuorum, InvalidTtl;
         Value Copy Eq Error Hash: LostReason;

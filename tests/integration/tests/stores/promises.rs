@@ -9,6 +9,7 @@ mod ends;
 mod faults;
 mod features;
 mod fixture;
+mod forcing;
 mod manual;
 mod steps;
 mod stores;
@@ -44,6 +45,7 @@ const BRIEF: &[Promise] = promises![
 /// These promises mostly wait, and leave the servers alone. So they run side by side.
 const WAITING: &[Promise] = promises![
     features::job_starts_once_per_period,
+    features::job_counts_once_it_has_succeeded,
     ends::dead_holder_expires_after_renewals,
     ends::paused_holder_loses_its_lock,
     ends::short_locks_last_for_their_ttl,
@@ -56,6 +58,8 @@ const WAITING: &[Promise] = promises![
     ends::revoked_holder_has_time_to_stop,
     steps::abandoned_step_delays_the_release,
     steps::last_step_has_its_time,
+    steps::keys_stay_for_a_long_step,
+    steps::every_holder_takes_a_step_of_an_hour,
     steps::healthy_lock_allows_half_of_its_ttl,
     waiters::release_reaches_the_waiter,
     waiters::waker_runs_outside_our_mutexes,
@@ -89,6 +93,11 @@ macro_rules! test_stores {
             #[test]
             fn are_kept() {
                 check(&stores::$store, Tier::First, WAITING, &[BRIEF, AFTER_DATA_LOSS]);
+            }
+
+            #[test]
+            fn include_a_forced_revocation() {
+                forcing::long_keys_are_freed_after_the_validity(&stores::$store);
             }
 
             #[test]

@@ -25,6 +25,8 @@ pub(crate) struct Call {
     pub(crate) is_dropped: bool,
     /// Whether its candidate has retired, or was ineligible at some time.
     pub(crate) has_withdrawn: bool,
+    /// Whether it is a revocation by `force_revoke`.
+    pub(crate) is_forced: bool,
     /// The number of locks that the caller has got from this call.
     pub(crate) holds: usize,
 }
@@ -66,6 +68,8 @@ pub(crate) enum Action {
     Period(LockName),
     /// `give_back_period` of this hold.
     GiveBack(usize),
+    /// `mark_succeeded` of this hold.
+    MarkSucceeded(usize),
     List,
     Leader(LockName),
     /// The next item of an observer, with the latest epoch that it has reported.
@@ -90,6 +94,7 @@ pub(crate) struct Request {
     pub(crate) renew_limit: Option<Duration>,
     pub(crate) at_least: Duration,
     pub(crate) once_per: Option<Duration>,
+    pub(crate) retries_failed: bool,
     pub(crate) takeover_delay: Duration,
     pub(crate) priority: u64,
     pub(crate) grace: Option<Duration>,
@@ -109,11 +114,17 @@ impl Request {
             renew_limit: None,
             at_least: Duration::ZERO,
             once_per: None,
+            retries_failed: false,
             takeover_delay: Duration::ZERO,
             priority: 0,
             grace: None,
             stop_margin: None,
         }
+    }
+
+    /// The stop margin that applies.
+    pub(crate) fn margin(&self) -> Duration {
+        self.stop_margin.unwrap_or(self.ttl / 4)
     }
 
     pub(crate) fn uses_period(&self) -> bool {
@@ -233,9 +244,13 @@ impl fmt::Display for Action {
             ("once per", request.once_per.unwrap_or_default()),
             ("at least", request.at_least),
             ("takeover delay", request.takeover_delay),
+            ("stop margin", request.stop_margin.unwrap_or_default()),
         ];
         for (option, time) in times.into_iter().filter(|(_, time)| !time.is_zero()) {
             write!(f, ", {option} {time:.0?}")?;
+        }
+        if request.retries_failed {
+            write!(f, ", retry failed")?;
         }
         if request.priority > 0 {
             write!(f, ", priority {}", request.priority)?;

@@ -87,10 +87,15 @@ pub(crate) enum Event<'a> {
         hold: usize,
         length: Duration,
     },
-    /// `step` has let a holder begin work with this stated time.
+    /// A holder is about to call `long_step`. Even a refused one can prolong keys and validity.
+    LongStepAsked {
+        hold: usize,
+    },
+    /// `step` or `long_step` has let a holder begin work with this stated time.
     StepBegan {
         hold: usize,
         longest: Duration,
+        is_long: bool,
     },
     StepDone {
         hold: usize,
@@ -100,7 +105,24 @@ pub(crate) enum Event<'a> {
         hold: usize,
         longest: Duration,
     },
-    /// The library has dropped unfinished work because of a loss, a lack of validity or a stall.
+    /// The work is about to ask whether it must stop, and wants this much time for its clean-up.
+    Watches {
+        hold: usize,
+        clean_up: Duration,
+    },
+    /// The library is about to poll the work of a `run`.
+    Polled {
+        hold: usize,
+    },
+    /// The library drops unfinished work, for whatever reason.
+    Cancelled {
+        hold: usize,
+    },
+    /// The library is about to drop the future of the work, which has returned or not.
+    WorkEnds {
+        hold: usize,
+    },
+    /// The library drops unfinished work because of a loss, a lack of validity or a stall.
     CutShort {
         hold: usize,
     },
@@ -261,6 +283,11 @@ impl Event<'_> {
             | Self::StepBegan { .. }
             | Self::StepDone { .. }
             | Self::StepAbandoned { .. }
+            | Self::LongStepAsked { .. }
+            | Self::Polled { .. }
+            | Self::Cancelled { .. }
+            | Self::Watches { .. }
+            | Self::WorkEnds { .. }
             | Self::CutShort { .. }
             | Self::FoundLost { .. }
             | Self::WorkFailed { .. }

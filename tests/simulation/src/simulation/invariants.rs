@@ -5,13 +5,16 @@
 //! | exclusion, as requested, tokens | A guard is for the requested lock or one of its slots. Each has one writer or only readers, and its tokens rise |
 //! | exclusive work | No rival starts during a step that `remaining()` has covered, before the work's destructor has run, or within the takeover delay of work that was cut short. Only keys that the nodes have lost or expired excuse that |
 //! | steps | No rival starts during a step's stated time, unless the nodes have lost the keys. No release or handoff comes while it runs, or within that time after it was abandoned |
+//! | long steps, bounded validity | No rival starts during a long step's stated time, unless its holder has stopped renewing and a node has lost the key since. No validity exceeds `max_ttl` |
+//! | true cancellation | Only a loss cancels a step that keeps to its time. Other work is cancelled only at its margin, or after a grace that follows its last step |
+//! | stop margin, margin kept | No step begins within the stop margin, and other work is dropped there unless it has a clean-up. A hold that ends within the margin is not released before its validity ends |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
 //! | rival noticed, true rival | On one node without a quarantine, a writer is never renewed after a rival has had its lock. No lock is superseded without a rival |
 //! | one wins | Of several callers that ask for a free lock one wins, and k on a semaphore, while a majority is healthy |
 //! | order, local order | Waiting processes are served by priority and then in order, unless a fault has hit them in the last 15 s. A caller passes them for a permit only if it leaves a lower slot free, or has done so for that slot in the last 100 ms. The tasks of one process are always served in order |
 //! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
-//! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
+//! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes. No renewal limit or shutdown ends a step that keeps to its time |
 //! | true loss | After finished work, `run` reports a loss only if keys have vanished without a quarantine. Restarts and delays never cause that |
 //! | renewals first | Under any load, no lock is lost while a quorum needs at most a quarter of its capacity for all renewals, and can answer the first windows in time |
 //! | true busy | A lock that is reported as busy has a holder or another waiter |
@@ -24,8 +27,10 @@
 //! | unpolled calls | A call for one lock that is not polled keeps it for one TTL with an unread grant, and for two after a handoff |
 //! | user code | No waker or node runs under a mutex of the library |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
+//! | success counts | With `retry_failed`, only a job that has reported its success makes others skip. Once that is confirmed, no job starts within its period |
+//! | forced in time | Only `force_revoke` removes a tombstone, and only after its owner's validity |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
-//! | true end | A leader that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
+//! | true end | A holder that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
 //! | left to expire | After `let_expire`, no release is sent, and nobody gets the lock within its validity |
 //! | work tokens | While a token lives, its lock is not released, its candidate does not win again, and a shutdown counts it |
 //! | failed work, keeps running | A leader whose work has failed pauses. `keep_running` returns only after `retire` or a shutdown |
@@ -57,9 +62,11 @@ mod periods;
 mod progress;
 mod promises;
 mod queries;
+mod revoke;
 mod rivals;
 mod spare;
 mod steps;
+mod stopping;
 mod unpolled;
 mod work;
 
@@ -78,6 +85,11 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("exclusion", Box::new(holds::exclusion)),
         ("exclusive work", work::exclusive_work()),
         ("steps", Box::new(steps::exclusive_steps)),
+        ("long steps", steps::exclusive_long_steps()),
+        ("bounded validity", Box::new(steps::bounded_validity)),
+        ("true cancellation", Box::new(stopping::true_cancellation)),
+        ("stop margin", Box::new(stopping::stops_at_margin)),
+        ("margin kept", Box::new(stopping::margin_is_kept)),
         ("members", Box::new(members::quorum_of_members)),
         ("mixed list", Box::new(fleets::mixed_list)),
         ("own fleet", fleets::own_fleet()),
@@ -99,12 +111,14 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("turns of others", Box::new(order::turns)),
         ("worth", Box::new(order::worth)),
         ("revoked", Box::new(holds::revoked)),
+        ("forced in time", Box::new(revoke::forced_in_time)),
         ("least time", Box::new(holds::least_time)),
         ("left to expire", holds::left_to_expire()),
         ("work tokens", Box::new(holds::work_tokens)),
         ("failed work", leaders::failed_work()),
         ("standby leads next", Box::new(leaders::standby_leads_next)),
         ("once per period", Box::new(periods::once_per_period)),
+        ("success counts", periods::success_counts()),
         ("no false skip", periods::no_false_skip()),
         ("quarantine", Box::new(nodes::quarantine)),
         ("nodes", Box::new(nodes::promises)),

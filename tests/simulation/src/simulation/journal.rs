@@ -38,8 +38,13 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         }
         Event::TookToken { hold } => format!("{} takes a work token", holder(*hold)),
         Event::Step { hold, length } => format!("{} begins a step of {length:.1?}", holder(*hold)),
-        Event::StepBegan { hold, longest } => {
+        Event::LongStepAsked { hold } => format!("{} asks for a long step", holder(*hold)),
+        Event::StepBegan { hold, longest, .. } => {
             format!("{} takes a step of at most {longest:.1?}", holder(*hold))
+        }
+        Event::Cancelled { hold } => {
+            let left = scene.holds[*hold].held.remaining();
+            format!("{} has its work cancelled, valid for {left:.1?}", holder(*hold))
         }
         Event::StepDone { hold } => format!("{} ends its step", holder(*hold)),
         Event::StepAbandoned { hold, .. } => format!("{} abandons its step", holder(*hold)),

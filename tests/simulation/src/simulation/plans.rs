@@ -98,10 +98,24 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if matches!(seed % 23, 0 | 4 | 7 | 8 | 11 | 14) && of(seed).name == mixed::PLAN.name {
         setting.features.push(Feature::StatedSteps);
     }
+    if matches!(seed % 37, 3 | 4 | 9 | 11 | 12 | 15 | 16 | 20) && suits_long_work(seed, &setting) {
+        setting.features.push(Feature::LongSteps);
+        setting.operations.extend([(6, Operation::Run), (6, Operation::Elect)]);
+    }
+    if matches!(seed % 41, 4 | 9 | 10 | 15 | 17 | 21 | 25 | 27) && suits_long_work(seed, &setting) {
+        setting.features.push(Feature::CleanUps);
+        setting.operations.push((12, Operation::Run));
+    }
     // No known seed has one of these remainders. A delay of three long TTLs would outlast the run.
     if matches!(seed % 13, 4 | 5 | 10) && of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl)
     {
         setting.features.push(Feature::LatePolls);
+    }
+    if seed % 29 > 13 && of(seed).name == mixed::PLAN.name && setting.has(Feature::OncePer) {
+        setting.features.push(Feature::RetryFailed);
+    }
+    if seed % 31 > 14 && of(seed).name == mixed::PLAN.name && setting.does(Operation::Revoke) {
+        setting.features.push(Feature::ForceRevoke);
     }
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
@@ -120,6 +134,11 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
         setting.troubles.push((20, Trouble::ForgetUnguarded));
     }
     setting
+}
+
+/// Whether work may outlast its validity. With long TTLs or in a burst, it would outlast the run.
+fn suits_long_work(seed: u64, setting: &Setting) -> bool {
+    of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl) && setting.capacities.is_empty()
 }
 
 /// Lets the first client keep a lock busy, in a run that is long enough for its gaps.

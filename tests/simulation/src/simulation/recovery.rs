@@ -197,7 +197,8 @@ impl Promise<'_> {
         let (world, now) = (self.world, self.world.sim.now());
         // The workload may have left a key, and an entry in a wait queue. A new process watches a
         // distant clock as long.
-        let free_at = now + world.setting.longest_ttl + QueuePlace::MAX_LIFETIME;
+        let free_at =
+            now + world.setting.longest_ttl + world.setting.longest_step() + QueuePlace::MAX_LIFETIME;
         let deadline = self.deadline.get().max(free_at + TURNS);
         let left = || deadline.saturating_since(world.sim.now());
         process.lock_once(left()).await.map_err(|error| format!("gets no lock: {error}"))?;

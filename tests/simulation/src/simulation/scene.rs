@@ -248,29 +248,45 @@ impl Scene {
             Event::Ended { call, .. } => self.on_end(*call),
             Event::Crashed { client } => self.crashed[*client] = true,
             Event::LetGo { hold } if !self.crashed[self.holds[*hold].client] => {
-                let is_at_risk = self.is_at_risk(&self.holds[*hold]);
+                self.on_end_of_work(*hold);
                 let hold = &mut self.holds[*hold];
                 hold.let_go = Some(self.now);
-                hold.has_ended_at_risk = is_at_risk;
-
-                // The library need not check the margin after a stall, or when a work token ends.
-                let is_checked = !hold.is_stalled() && !hold.has_token;
-                hold.has_ended_in_outage = hold.held.renewal_error().is_some() || (is_at_risk && is_checked);
+                hold.has_ended_in_outage |= hold.held.renewal_error().is_some();
 
                 let is_revoked = hold.held.state() == LockState::Lost(LostReason::Revoked);
                 hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);
             }
-            Event::StepBegan { hold, longest } => {
+            Event::LongStepAsked { hold } => self.holds[*hold].steps.ask_for_long(),
+            Event::StepBegan { hold, longest, is_long } => {
                 let hold = &mut self.holds[*hold];
-                hold.steps.begin(hold.env.now() + *longest);
+                hold.steps.begin(holds::Step { end: hold.env.now() + *longest, is_long: *is_long });
             }
-            Event::StepDone { hold } => self.holds[*hold].steps.finish(),
+            Event::StepDone { hold } => {
+                let hold = &mut self.holds[*hold];
+                hold.steps.finish(hold.env.now());
+            }
             Event::StepAbandoned { hold, longest } => {
                 let hold = &mut self.holds[*hold];
-                hold.steps.abandon(hold.env.now() + *longest);
+                hold.steps.abandon(*longest, hold.env.now());
             }
             Event::WorkFailed { hold } => self.holds[*hold].has_failed = true,
-            Event::TookToken { hold } => self.holds[*hold].has_token = true,
+            Event::TookToken { hold } => {
+                self.holds[*hold].has_token = true;
+
+                // Only a leader takes a token while its guard lives on.
+                if self.holds[*hold].term.is_none() {
+                    self.on_end_of_work(*hold);
+                }
+            }
+            Event::Watches { hold, clean_up } => {
+                let shortest = &mut self.holds[*hold].clean_up;
+                *shortest = Some(shortest.map_or(*clean_up, |other| other.min(*clean_up)));
+            }
+            Event::Polled { hold } => self.holds[*hold].is_supervised = true,
+            Event::WorkEnds { hold } if !self.crashed[self.holds[*hold].client] => {
+                self.holds[*hold].is_supervised = false;
+                self.on_end_of_work(*hold);
+            }
             Event::CutShort { hold } => self.holds[*hold].is_cut_short = true,
             Event::LeftToExpire { hold } => self.holds[*hold].is_left_to_expire = true,
             Event::Heartbeat { hold, timeout } if !self.holds[*hold].is_stalled() => {

@@ -67,6 +67,11 @@ impl Setting {
         self.troubles.iter().any(|(_, known)| *known == trouble)
     }
 
+    /// The most time that the workload states for a long step.
+    pub(crate) fn longest_step(&self) -> Duration {
+        if self.has(Feature::LongSteps) { self.longest_ttl * 5 / 2 } else { Duration::ZERO }
+    }
+
     pub(crate) fn has_procedure(&self, procedure: Procedure) -> bool {
         self.procedures.contains(&procedure)
     }

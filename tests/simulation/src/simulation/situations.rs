@@ -59,6 +59,22 @@ const ALL: &[&str] = &[
     "a step abandoned in two groups",
     "a step abandoned in a shutdown",
     "a step of a leader abandoned",
+    "a long step done",
+    "a long step overruns",
+    "a long step abandoned",
+    "a long step of a permit",
+    "a long step of a reader",
+    "a long step of a leader",
+    "a long step in two groups",
+    "a long step outlasts a loss",
+    "a long step outlasts a shutdown",
+    "a long step outlasts its renewal limit",
+    "a crash in a long step",
+    "a key restored in a long step",
+    "a step defers a cancellation",
+    "work cancelled at its margin",
+    "a clean-up cancelled",
+    "a guard ends within its margin",
     "work cut short",
     "work cut short with a takeover delay",
     "a holder takes a work token",
@@ -86,9 +102,13 @@ const ALL: &[&str] = &[
     "a period given back",
     "a period given back after a loss",
     "a job retried",
+    "a success recorded",
+    "a success recorded after a loss",
     "a holder seen",
     "a query without a result",
     "a revocation completed",
+    "a forced revocation completed",
+    "a tombstone released",
     "other settings rejected",
     "a change finished",
     "a change without a node that is gone",
@@ -129,11 +149,10 @@ const ALL: &[&str] = &[
 pub struct Record(BTreeMap<&'static str, u64>);
 
 impl Record {
-    /// Counts the situation of an event, before the event changes the scene.
+    /// Counts the situations of an event, before the event changes the scene.
     pub(super) fn see(&mut self, scene: &Scene, event: &Event<'_>) {
-        if let Some(situation) = situation(scene, event) {
-            self.count(situation);
-        }
+        let situations = [situation(scene, event), of_long_step(scene, event), of_stopping(scene, event)];
+        situations.into_iter().flatten().for_each(|situation| self.count(situation));
     }
 
     pub(super) fn count(&mut self, situation: &'static str) {
@@ -154,6 +173,7 @@ impl Record {
 fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
     Some(match event {
         Event::Ran(ran) => return of_request(scene, ran),
+        Event::Released { owner, was_held: true, .. } if owner.is_tombstone() => "a tombstone released",
         Event::Heard(asked, Err(_)) if asked.op == Op::Extend => "an extension fails",
         Event::Marked { node, mark, was_admitted, is_admitted, .. } => match mark {
             // Only a clock jump puts an admitted node in quarantine.
@@ -250,7 +270,64 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
 }
 
 fn is_overdue(hold: &Hold) -> bool {
-    hold.steps.protected_until().is_some_and(|end| hold.env.now() > end)
+    hold.steps.running().is_some_and(|step| hold.env.now() > step.end)
+}
+
+fn of_long_step(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
+    let runs_long_step = |hold: usize| scene.holds[hold].steps.running().is_some_and(|step| step.is_long);
+    let mut in_long_steps = scene.open_holds().map(|(_, hold)| hold).filter(|hold| hold.is_in_long_step());
+
+    Some(match event {
+        Event::StepBegan { hold, is_long: true, .. } => match &scene.holds[*hold] {
+            hold if hold.owners.len() > 1 => "a long step in two groups",
+            hold if hold.term.is_some() => "a long step of a leader",
+            hold if hold.is_shared => "a long step of a reader",
+            hold if hold.name.permit().is_some() => "a long step of a permit",
+            _ => return None,
+        },
+        Event::StepDone { hold } if runs_long_step(*hold) => match &scene.holds[*hold] {
+            hold if is_overdue(hold) => "a long step overruns",
+            hold if !hold.held.is_valid() => "a long step outlasts a loss",
+            hold if scene.processes[hold.process].phase == Phase::Closed => "a long step outlasts a shutdown",
+            hold if is_past_renew_limit(scene, hold) => "a long step outlasts its renewal limit",
+            _ => "a long step done",
+        },
+        Event::StepAbandoned { hold, .. } if runs_long_step(*hold) => "a long step abandoned",
+        Event::Crashed { client } => {
+            in_long_steps.find(|hold| hold.client == *client)?;
+            "a crash in a long step"
+        }
+        Event::Ran(ran) if ran.op == Op::Extend && ran.granted() && !ran.before.held => {
+            in_long_steps.find(|hold| hold.owner == ran.owner)?;
+            "a key restored in a long step"
+        }
+        _ => return None,
+    })
+}
+
+fn is_past_renew_limit(scene: &Scene, hold: &Hold) -> bool {
+    scene.request_of(hold).renew_limit.is_some_and(|limit| scene.now > hold.acquired + limit)
+}
+
+fn of_stopping(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
+    let (Event::Cancelled { hold } | Event::Polled { hold } | Event::LetGo { hold }) = event else {
+        return None;
+    };
+    let hold = &scene.holds[*hold];
+    if !scene.is_at_risk(hold) {
+        return None;
+    }
+
+    let is_out_of_time = hold.held.remaining() <= scene.reserve_of(hold);
+    Some(match event {
+        Event::Polled { .. } if is_out_of_time => "a step defers a cancellation",
+        Event::Cancelled { .. } if is_out_of_time && hold.clean_up.is_some() => "a clean-up cancelled",
+        Event::Cancelled { .. } if is_out_of_time => "work cancelled at its margin",
+        Event::LetGo { .. } if scene.request_of(hold).method != Method::Run => {
+            "a guard ends within its margin"
+        }
+        _ => return None,
+    })
 }
 
 fn of_abandoned_step(scene: &Scene, hold: &Hold) -> &'static str {
@@ -279,6 +356,10 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
             LockState::Lost(_) => Some("a period given back after a loss"),
             _ => Some("a period given back"),
         },
+        (Action::MarkSucceeded(hold), CallResult::Ok) => match scene.holds[*hold].held.state() {
+            LockState::Lost(_) => Some("a success recorded after a loss"),
+            _ => Some("a success recorded"),
+        },
         (Action::Acquire(_), CallResult::Overloaded) => Some("a call overloaded"),
         (Action::Acquire(_), CallResult::Cancelled) => Some("an acquire cancelled"),
         (Action::Acquire(_), CallResult::Closed) => Some("an acquire ended by shutdown"),
@@ -294,6 +375,7 @@ fn of_result(scene: &Scene, call: usize, result: &CallResult) -> Option<&'static
         (_, CallResult::Claims(claims)) => match claims.first()? {
             Claim::Held(..) => Some("a holder seen"),
             Claim::Leader(..) => Some("a leader seen"),
+            Claim::Ended(_) if call.is_forced => Some("a forced revocation completed"),
             Claim::Ended(_) => Some("a revocation completed"),
             _ => None,
         },

@@ -2,6 +2,7 @@
 
 mod bursts;
 mod caller;
+mod clean_ups;
 mod elections;
 mod features;
 mod floods;

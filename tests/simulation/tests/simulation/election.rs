@@ -11,6 +11,7 @@ mod fixture;
 mod health;
 mod heartbeats;
 mod observers;
+mod pauses;
 mod running;
 mod standbys;
 mod steps;

@@ -1,10 +1,12 @@
 //! Crosses every way to end a hold with every kind of holder, with and without a takeover delay.
 //!
 //! A rival waits for the lock throughout. It must never start before the work has been dropped, and
-//! it starts immediately afterwards unless the keys are left to expire. The tests `run::endings` do
-//! the same for the command.
+//! it starts immediately afterwards unless the keys are left to expire, or stay for the rest of the
+//! stop margin. The tests `run::endings` do the same for the command.
 
 mod holders;
+mod long_steps;
+mod margins;
 mod steps;
 mod work;
 
@@ -15,7 +17,7 @@ use redlock::testing::faulty::{Fault, Op};
 use redlock::{Instant, LockState, LostReason};
 
 use crate::world::{Client, MS, SECOND, World};
-use holders::{Holder, Kind, Options};
+use holders::{Holder, Kind, Options, PLAIN};
 
 const NAME: &str = "a";
 const TTL: Duration = Duration::from_secs(10);
@@ -39,6 +41,8 @@ enum End {
     MarkedCutShort,
     /// Renewals fail, while releases would still reach the nodes.
     Outage,
+    /// The same, but the caller works on until the lock is lost.
+    IgnoredOutage,
     /// The work returns after a renewal has failed, as it does if it obeys a request to stop, or if
     /// one of its own locks is lost.
     ReturnsInOutage,
@@ -49,6 +53,8 @@ enum End {
     /// One of three nodes refuses renewals, and the work returns.
     ReturnsBesideFailedNode,
     RenewLimit,
+    /// The same, but the caller works on until the lock is lost.
+    IgnoredRenewLimit,
     ClockMoves,
     Revoked,
     /// The leader's work sends no more heartbeats.
@@ -59,7 +65,8 @@ impl End {
     fn applies_to(self, kind: Kind) -> bool {
         match self {
             Self::StepsDown | Self::ShutsDown | Self::Stalls => kind.is_leader(),
-            Self::LeftToExpire | Self::MarkedCutShort => !kind.can_cancel(),
+            Self::LeftToExpire | Self::MarkedCutShort | Self::IgnoredOutage => !kind.can_cancel(),
+            Self::IgnoredRenewLimit => !kind.can_cancel() && !kind.is_leader(),
             Self::RenewLimit => !kind.is_leader(),
             _ => true,
         }
@@ -70,12 +77,27 @@ impl End {
         matches!(self, Self::Outage | Self::RenewLimit | Self::ClockMoves | Self::Revoked | Self::Stalls)
     }
 
+    /// Whether the work stops when only its stop margin is left.
+    fn is_within_margin(self) -> bool {
+        matches!(self, Self::Outage | Self::RenewLimit)
+    }
+
+    fn is_ignored(self) -> bool {
+        matches!(self, Self::IgnoredOutage | Self::IgnoredRenewLimit)
+    }
+
     /// The rule under test.
     fn leaves_keys(self, kind: Kind, delay: Duration) -> bool {
         let is_cancelled = self.is_forced() && kind.can_cancel();
         // The renewal that reveals a moved clock fails too.
-        let is_in_outage =
-            matches!(self, Self::Outage | Self::ReturnsInOutage | Self::DroppedInOutage | Self::ClockMoves);
+        let is_in_outage = matches!(
+            self,
+            Self::Outage
+                | Self::IgnoredOutage
+                | Self::ReturnsInOutage
+                | Self::DroppedInOutage
+                | Self::ClockMoves
+        );
         let is_cut_short = is_cancelled || is_in_outage || self == Self::MarkedCutShort;
 
         // A revocation has replaced the keys with tombstones, which no holder releases.
@@ -101,11 +123,13 @@ test_ends! {
     lock_that_is_left_to_expire_stays: LeftToExpire,
     work_that_is_marked_as_cut_short_delays_the_rival: MarkedCutShort,
     outage_delays_the_rival: Outage,
+    outage_that_is_ignored_delays_the_rival: IgnoredOutage,
     work_that_returns_in_an_outage_delays_the_rival: ReturnsInOutage,
     holder_that_is_dropped_in_an_outage_delays_the_rival: DroppedInOutage,
     work_that_returns_after_an_outage_releases_at_once: ReturnsAfterOutage,
     work_that_returns_beside_a_failed_node_releases_at_once: ReturnsBesideFailedNode,
     renewal_limit_delays_the_rival_of_cancelled_work: RenewLimit,
+    guard_that_outlasts_its_renewal_limit_releases_at_once: IgnoredRenewLimit,
     moved_clock_keeps_the_keys_until_the_work_has_ended: ClockMoves,
     revocation_keeps_others_out_for_the_validity: Revoked,
     stall_delays_the_rival_of_cancelled_work: Stalls,
@@ -149,7 +173,7 @@ fn shutdown_reports_a_lost_guard_until_its_keys_expire() {
     for kind in Kind::ALL.into_iter().filter(|kind| !kind.can_cancel()) {
         let world = World::new(3);
         let client = world.client();
-        let options = Options { delay: DELAY, renew_limit: Duration::MAX, heartbeat_timeout: None };
+        let options = Options { delay: DELAY, ..PLAIN };
         let _holder = Holder::start(&world, &client, kind, options);
 
         client.meets_for(Op::Extend, &Fault::refuse());
@@ -159,6 +183,37 @@ fn shutdown_reports_a_lost_guard_until_its_keys_expire() {
 
         world.sim.advance(TTL + DELAY + SECOND);
         assert_eq!(open_guards(), 0, "{kind:?}");
+    }
+}
+
+/// Plays a script with these kinds of holder, while a rival waits. The script returns the time at
+/// which the rival is due.
+fn check_rival_of(
+    kinds: impl Fn(Kind) -> bool,
+    options: Options,
+    tolerance: Duration,
+    script: impl Fn(&World, &mut Holder<'_>) -> Instant,
+) {
+    for kind in Kind::ALL.into_iter().filter(|&kind| kinds(kind)) {
+        // This names the kind if an assertion of the script fails.
+        println!("{kind:?}");
+
+        let world = if options.has_restart_guard { World::fresh(3) } else { World::new(3) };
+        let [client, other] = [(); 2].map(|()| world.start(world.equal_links(0), |builder| builder.init()));
+        let mut holder = Holder::start(&world, &client, kind, options);
+
+        let clock = world.sim.env();
+        let rival = other.env.run(holders::rival(&other, kind).map(move |guard| (clock.now(), guard)));
+        world.sim.advance(SECOND);
+
+        let due = script(&world, &mut holder);
+        let (started, _guard) = world.within(20 * TTL, rival).unwrap();
+        assert!(started >= due, "{kind:?}: the rival starts {:?} early", due.saturating_since(started));
+        assert!(
+            started <= due + tolerance,
+            "{kind:?}: the rival starts {:?} late",
+            started.saturating_since(due)
+        );
     }
 }
 
@@ -180,8 +235,13 @@ fn check(end: End, kind: Kind, delay: Duration) -> Result<(), String> {
     let [client, other] = [(); 2].map(|()| world.start(world.equal_links(0), |builder| builder.init()));
     let options = Options {
         delay,
-        renew_limit: if end == End::RenewLimit { 3 * SECOND } else { Duration::MAX },
+        renew_limit: if matches!(end, End::RenewLimit | End::IgnoredRenewLimit) {
+            3 * SECOND
+        } else {
+            Duration::MAX
+        },
         heartbeat_timeout: (end == End::Stalls).then_some(3 * SECOND),
+        ..PLAIN
     };
 
     let mut holder = Holder::start(&world, &client, kind, options);
@@ -202,6 +262,8 @@ fn check(end: End, kind: Kind, delay: Duration) -> Result<(), String> {
         // The renewal that reveals a moved clock does not count, but has still extended the keys.
         let latest_expiry = if end == End::ClockMoves { ended + TTL + delay } else { expiry };
         (expiry.saturating_sub(STANDSTILL), latest_expiry + 500 * MS)
+    } else if end.is_within_margin() {
+        (valid_until, valid_until + 50 * MS)
     } else {
         (ended, ended + 50 * MS)
     };
@@ -231,7 +293,7 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
             let locks = client.locks.clone();
             drop(client.env.run(async move { locks.shutdown(TTL).await }));
         }
-        End::Outage => client.meets_for(Op::Extend, &Fault::refuse()),
+        End::Outage | End::IgnoredOutage => client.meets_for(Op::Extend, &Fault::refuse()),
         End::ReturnsInOutage => {
             fail_one_renewal(world, holder);
             holder.finish();
@@ -257,7 +319,7 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
             client.env.stop_clock_until(world.sim.now() + STANDSTILL);
         }
         End::Revoked => drop(operator.env.run(operator.locks.revoke(holder.held.name().clone()))),
-        End::RenewLimit | End::Stalls => {}
+        End::RenewLimit | End::IgnoredRenewLimit | End::Stalls => {}
     }
 }
 
@@ -278,7 +340,8 @@ fn await_end_of_work(end: End, world: &World, holder: &mut Holder<'_>) -> Instan
             valid_until = world.sim.now() + holder.held.remaining();
         }
 
-        if !holder.kind.can_cancel() && holder.must_stop() {
+        let is_heeded = !end.is_ignored() || !holder.held.is_valid();
+        if !holder.kind.can_cancel() && is_heeded && holder.held.is_stop_requested() {
             // Finish a step that the validity had covered.
             let step = valid_until.saturating_since(world.sim.now()) / 2;
             world.sim.advance(step);
@@ -290,7 +353,8 @@ fn await_end_of_work(end: End, world: &World, holder: &mut Holder<'_>) -> Instan
     let loss = match end {
         End::ClockMoves => Some(LostReason::ClockMoved),
         End::Revoked => Some(LostReason::Revoked),
-        End::RenewLimit => Some(LostReason::RenewLimit),
+        End::IgnoredOutage => Some(LostReason::Expired),
+        End::IgnoredRenewLimit => Some(LostReason::RenewLimit),
         _ => None,
     };
     if let Some(reason) = loss {

@@ -4,6 +4,7 @@
 
 mod answers;
 mod expiring;
+mod forcing;
 mod handoff;
 mod holding;
 mod interrupted;
@@ -16,6 +17,7 @@ mod priority;
 mod races;
 mod reconnect;
 mod rejoining;
+mod retrying;
 mod revoking;
 mod semaphore;
 mod several;

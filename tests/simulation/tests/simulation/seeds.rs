@@ -97,6 +97,20 @@ fn calls_with_several_names_keep_all_invariants() {
 }
 
 #[test]
+fn retried_jobs_keep_all_invariants() {
+    // Not every seed records a success, so begin with one that does.
+    let seeds = [17].into_iter().chain(simulation::seeds_with("mixed", &["RetryFailed"]));
+    assert_runs_pass_and_reach(seeds, "a success recorded");
+}
+
+#[test]
+fn forced_revocations_keep_all_invariants() {
+    // Not every seed completes a forced revocation, so begin with one that does.
+    let seeds = [20].into_iter().chain(simulation::seeds_with("mixed", &["ForceRevoke"]));
+    assert_runs_pass_and_reach(seeds, "a forced revocation completed");
+}
+
+#[test]
 fn rushes_for_permits_keep_all_invariants() {
     assert_seeds_pass_and_reach(&["Rushes", "WaitQueue"], "permits asked for together");
 }
@@ -119,7 +133,7 @@ fn floods_keep_all_invariants() {
 #[test]
 fn late_polls_keep_all_invariants() {
     // Few seeds have a late handoff, so begin with one that does.
-    let seeds = [252].into_iter().chain(simulation::seeds_with("mixed", &["LatePolls", "Tasks"]));
+    let seeds = [1648].into_iter().chain(simulation::seeds_with("mixed", &["LatePolls", "Tasks"]));
     assert_runs_pass_and_reach(seeds, "handed over to a caller that is a TTL late");
 }
 
@@ -160,6 +174,20 @@ fn work_in_steps_keeps_all_invariants() {
 #[test]
 fn stated_steps_keep_all_invariants() {
     assert_seeds_pass_and_reach(&["StatedSteps"], "a step abandoned");
+}
+
+#[test]
+fn long_steps_keep_all_invariants() {
+    // Not every seed finishes a long step, so begin with one that does.
+    let seeds = [78].into_iter().chain(simulation::seeds_with("mixed", &["LongSteps", "Partition"]));
+    assert_runs_pass_and_reach(seeds, "a long step done");
+}
+
+#[test]
+fn clean_ups_keep_all_invariants() {
+    // Few seeds have a clean-up that outlasts its time, so begin with one that does.
+    let seeds = [496].into_iter().chain(simulation::seeds_with("mixed", &["CleanUps", "Partition"]));
+    assert_runs_pass_and_reach(seeds, "a clean-up cancelled");
 }
 
 #[test]

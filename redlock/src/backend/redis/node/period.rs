@@ -48,10 +48,11 @@ impl RedisNode {
             );
         }
 
-        // Only confirm a write that ends the period. Recording a start must not fail here: the new
-        // master gets the record anyway, so the job would be skipped for a whole period.
+        // Only confirm a write that ends the period, or follows its job. Recording a start must not
+        // fail here: the new master gets the record anyway, so the job would be skipped for a whole
+        // period.
         let ends_period = write.record.due == 0;
-        if ends_period {
+        if ends_period || write.is_success {
             let confirmed = confirm_writes(&self.state, &session).await;
             confirmed.map_err(|failure| to_error(failure.with_effect(Effect::Unknown)))?;
         }

@@ -16,7 +16,7 @@ use crate::engine::fleet::report::{NodeVote, Nodes};
 use crate::engine::hold::error::{ReleaseError, release_end};
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Refusal, RefusalReason};
-use crate::protocol::safety::lease::{Event, Outcome, State};
+use crate::protocol::safety::lease::{Event, LeaseMachine, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
 use crate::protocol::{Backoff, LostReason, NodeMask, ReleaseOutcome, RoundFailure, Vote};
 use crate::telemetry::{LockEvent, events};
@@ -47,8 +47,12 @@ impl Lease {
 
         // Do not wait for replies if the keys must stay, for example for a minimum hold time. No
         // release is sent in that case.
-        let subscription =
-            if outcome == Outcome::Refused { None } else { Some(Subscription::new(self, Topic::Release)) };
+        let subscription = if outcome == Outcome::Refused {
+            self.keep_nodes_for_keys();
+            None
+        } else {
+            Some(Subscription::new(self, Topic::Release))
+        };
 
         async move {
             let Some(subscription) = subscription else { return self.ensure_not_lost(state) };
@@ -105,27 +109,21 @@ impl Lease {
 
     /// Ends the hold of a guard that is dropped, and releases its keys unless they must stay.
     pub(crate) fn end_with_guard(self: &Arc<Self>) {
-        let needed_until = self.handle_with(Event::Drop, |inner, _| {
-            if inner.machine.session().is_closing() {
-                return None;
-            }
-
-            Some(inner.machine.keys_needed_until(self.now()))
-        });
-
-        if let Some(expiry) = needed_until {
-            self.keep_nodes_until(expiry);
+        let is_released = self.handle_with(Event::Drop, |inner, _| inner.machine.session().is_closing());
+        if !is_released {
+            self.keep_nodes_for_keys();
         }
     }
 
     /// Keeps the nodes alive until keys that were not released expire, because some kinds of node
     /// free their locks when they are dropped.
     #[cold]
-    fn keep_nodes_until(&self, expiry: Instant) {
+    fn keep_nodes_for_keys(&self) {
         if self.driver.nodes().iter().all(|node| node.abilities().outlives_holder) {
             return;
         }
 
+        let expiry = self.inspect(LeaseMachine::keys_needed_until);
         let kept = Arc::clone(&self.driver);
         self.driver.env.spawn(Box::pin(async move { kept.env.sleep_until(expiry).await }));
     }

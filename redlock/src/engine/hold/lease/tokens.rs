@@ -6,6 +6,8 @@ use std::sync::{Arc, Weak};
 use super::{Hold, Lease};
 use crate::engine::hold::work::Work;
 use crate::id::Instant;
+use crate::protocol::safety::lease::Event;
+use crate::protocol::safety::stop::Report;
 
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
@@ -14,21 +16,11 @@ pub(super) struct Tokens {
     work: Weak<Work>,
     /// The number of holds whose guard has ended.
     ended_guards: usize,
-    /// Set when a guard ends while work tokens still exist. Contains the number of that hold, and
-    /// the time when its guard ended.
-    left_to_tokens: Option<(usize, Instant)>,
 }
 
 impl Tokens {
     fn exist(&self) -> bool {
         self.work.strong_count() > 0
-    }
-
-    /// The time at which the guard of `hold` ended. Returns `None` unless work tokens outlived that
-    /// guard.
-    fn left_at(&self, hold: usize) -> Option<Instant> {
-        let (number, at) = self.left_to_tokens?;
-        (number == hold).then_some(at)
     }
 }
 
@@ -52,14 +44,15 @@ impl Lease {
 }
 
 impl Hold {
-    /// Returns a work token, unless the hold has ended or its release is about to begin.
+    /// Returns a work token, unless the hold has ended, its release is about to begin, or its
+    /// leader has stalled or outlasted its grace.
     pub(crate) fn begin_work(&self) -> Option<Arc<Work>> {
         if self.lease.is_forked() {
             return None;
         }
 
         let mut inner = self.lease.inner();
-        if inner.machine.end_of(self.number, self.lease.now()).is_some() {
+        if !inner.machine.admits_work(self.number, self.lease.now()) {
             return None;
         }
         if let Some(work) = inner.tokens.work.upgrade() {
@@ -80,14 +73,11 @@ impl Hold {
         let mut inner = self.lease.inner();
         inner.tokens.ended_guards = self.number + 1;
         let work = inner.tokens.work.upgrade()?;
-
-        // Keep the time of the first call, because a leadership calls this more than once.
-        if inner.tokens.left_at(self.number).is_none() {
-            inner.tokens.left_to_tokens = Some((self.number, self.lease.now()));
-        }
         drop(inner);
 
-        self.lease.changed.notify_waiters();
+        // The lease cannot be handed off meanwhile, because `work` counts as a token.
+        self.lease.handle(Event::EndWork { has_failed: false });
+        self.report(Report::LeftToTokens);
         Some(work)
     }
 
@@ -95,21 +85,10 @@ impl Hold {
         self.number < self.lease.inner().tokens.ended_guards
     }
 
-    /// Whether the guard ended while a work token still existed.
-    pub(crate) fn is_left_to_tokens(&self) -> bool {
-        self.lease.inner().tokens.left_at(self.number).is_some()
-    }
-
-    /// Completes when the guard ends while a work token still exists.
-    pub(crate) async fn left_to_tokens(&self) {
-        self.lease.until_true(|| self.is_left_to_tokens()).await;
-    }
-
-    /// One TTL after the guard ended, when any remaining work tokens count as overdue. `None`
-    /// unless the guard ended while work tokens existed.
+    /// The time from which any remaining work tokens count as overdue. `None` unless the guard
+    /// ended while work tokens existed.
     pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
-        let left_at = self.lease.inner().tokens.left_at(self.number)?;
-        Some(left_at.saturating_add(self.ttl.get()))
+        self.work(|work, _| work.tokens_overdue_at(self.ttl))
     }
 
     /// Whether this hold has any work tokens.

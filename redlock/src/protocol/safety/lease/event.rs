@@ -8,6 +8,7 @@ use crate::protocol::LostReason;
 use crate::protocol::safety::session::{
     Conclusion, NextRequest, ReleaseEvent, ReleaseReply, RoundId, VoteEvent,
 };
+use crate::protocol::safety::stop::{Check, Cutoff};
 use crate::protocol::safety::validation::Validated;
 
 /// An input of the lease: a reply of a node, a timer, or an action of a caller.
@@ -39,7 +40,8 @@ pub(crate) enum Event {
     Deliver,
     /// The renewal limit and the minimum hold time count from now.
     RestartTimes,
-    /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
+    /// Work tokens have outlasted their grace. The lease keeps its validity, and is not renewed
+    /// again.
     Stall,
     /// Raises the fencing token of the current hold to at least this value.
     RaiseToken(FencingToken),
@@ -49,14 +51,19 @@ pub(crate) enum Event {
     SetAside,
     /// A waiter takes the offered lease.
     Begin(Terms),
+    /// The caller is about to poll the work of the current hold, and asks whether it must cancel
+    /// that work instead.
+    Supervise,
+    /// The work that had the guard has ended. Work tokens may remain.
+    EndWork { has_failed: bool },
     /// The work is interrupted against its will. The hold lasts until its guard ends.
     CutShort,
     /// The keys must stay until they expire. The hold lasts until its guard ends.
     LetExpire,
     /// A step of the work, with this stated time, was dropped before it was done.
     AbandonStep(Duration),
-    /// The guard and the work tokens are gone. If an abandoned step still needs the lock, the hold
-    /// ends but the lease continues.
+    /// The guard and the work tokens are gone. If an abandoned step or the stop margin still needs
+    /// the lock, the hold ends but the lease continues.
     DelayRelease,
     /// The guard is released, and its caller waits for the replies.
     Release,
@@ -86,6 +93,8 @@ pub(crate) enum Outcome {
     NeedsExtension,
     /// `DelayRelease`: the lease must be kept until this time, and then be dropped.
     Delayed(Instant),
+    /// `Supervise`: why the work must be cancelled, or when to ask again.
+    Supervised(Check<Cutoff>),
     /// `Conclude`: the result of the round, or `None` while it is open.
     Concluded(Option<Conclusion>),
 }
@@ -97,8 +106,11 @@ pub(crate) enum Change {
     Granted,
     /// A hold has ended, and the lease waits for its next holder.
     HandedOff { held_since: Instant },
-    /// The lease ended. `lost` gives the reason, or is `None` if it was released.
-    Ended { lost: Option<LostReason>, held_since: Instant },
+    /// The holder has stopped before it would have lost the lock for this reason.
+    GivenUp(LostReason),
+    /// The lease ended. `lost` gives the reason, or is `None` if it was released. A loss is not new
+    /// if it was reported as `GivenUp`.
+    Ended { lost: Option<LostReason>, is_new_loss: bool, held_since: Instant },
 }
 
 /// What the engine must do after an event.

@@ -18,7 +18,7 @@ impl LeaseMachine {
 
         // After a handoff from a holder with a longer TTL, the validity can exceed the current TTL.
         let after_validity = self.session.valid_until().saturating_add(self.extra_time());
-        after_ttl.max(after_validity)
+        after_ttl.max(after_validity).max(self.covered_until.unwrap_or_default())
     }
 
     /// If a hold has ended and its keys were left on the nodes, the time by which they are
@@ -63,6 +63,14 @@ impl LeaseMachine {
         // The validity falls short of the TTL by one drift allowance, and a node with a slow clock
         // adds another. A node also counts from the time at which the request arrives.
         let allowance = drift.allowance(self.on_nodes(self.terms.ttl, self.held_since));
-        requested.saturating_add(allowance.saturating_mul(2)).saturating_add(self.terms.node_timeout)
+        let expiry = requested.saturating_add(allowance.saturating_mul(2));
+
+        // A long step asks for two allowances more than it needs, and the same slow clock adds a
+        // third.
+        let after_long_step = self.covered_until.map_or(expiry, |until| {
+            let allowance = drift.share(until.saturating_since(self.held_since));
+            until.saturating_add(allowance.saturating_mul(3))
+        });
+        expiry.max(after_long_step).saturating_add(self.terms.node_timeout)
     }
 }

@@ -87,6 +87,7 @@ impl LeaseMachine {
         }
 
         self.ending = Ending::Stopped;
+        self.work = None;
         self.former.push(self.session.valid_until());
         self.await_holder(now);
         Outcome::Done

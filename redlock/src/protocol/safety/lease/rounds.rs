@@ -79,6 +79,8 @@ impl LeaseMachine {
             renewal: Renewal::Unlimited,
             ending: Ending::Stopped,
             steps: Steps::Done,
+            covered_until: None,
+            work: None,
             is_in_outage: false,
             token: None,
             top: None,
@@ -89,7 +91,7 @@ impl LeaseMachine {
 
         let timeout_at = now.saturating_add(terms.node_timeout);
         let deadline = give_up_at.unwrap_or(timeout_at).min(timeout_at);
-        let (ttl, times) = lease.round_times(terms.ttl, deadline, drift, now);
+        let (ttl, times) = lease.round_times(terms.ttl, None, deadline, drift, now);
         let round = lease.session.acquire(&times, terms.is_fenced);
 
         // The first hold and each handoff need a token of their own.
@@ -116,7 +118,8 @@ impl LeaseMachine {
         // The round must finish within the current validity, because somebody else may take the
         // lock after that.
         let deadline = self.session.valid_until();
-        let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
+        let long_step = self.long_step_ttl(drift, now);
+        let (ttl, times) = self.round_times(wanted_ttl, long_step, deadline, drift, now);
 
         // Mark expired grants first, so that this round may restore the key on those nodes.
         self.session.lapse_grants(now);
@@ -139,15 +142,21 @@ impl LeaseMachine {
     }
 
     /// Computes the TTL to send to the nodes and the timing of a round. The holder's validity is
-    /// based on `ttl`.
+    /// based on `ttl`, or on the TTL that a `long_step` needs.
     fn round_times(
         &self,
         ttl: Ttl,
+        long_step: Option<Ttl>,
         deadline: Instant,
         drift: DriftFactor,
         now: Instant,
     ) -> (Ttl, RoundRequest) {
-        let on_nodes = self.on_nodes(ttl, now);
+        // The keys of a long step may outlast the longest TTL, but a validity never does. A node
+        // that has lost its data keeps others out only for that long.
+        let long_step = long_step.unwrap_or(ttl);
+        let is_capped = self.session.protections.long_step_validity();
+        let ttl = ttl.max(if is_capped { long_step.min(self.terms.max_validity) } else { long_step });
+        let on_nodes = self.on_nodes(ttl, now).max(long_step);
 
         // Add the drift allowance, because a node with a slow clock keeps the key longer. Failed
         // releases are retried until this time is over.

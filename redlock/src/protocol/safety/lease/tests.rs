@@ -3,7 +3,9 @@
 
 mod holds;
 mod leftovers;
+mod long_steps;
 mod rivals;
+mod stopping;
 
 use super::*;
 use crate::protections::Protections;
@@ -13,6 +15,8 @@ use crate::protocol::{DriftFactor, Quorum, Vote};
 const SECOND: Duration = Duration::from_secs(1);
 const PLAIN: Terms = Terms {
     ttl: Ttl::from_const(Duration::from_secs(10)),
+    max_validity: Ttl::from_const(Duration::from_secs(30)),
+    stop_margin: Duration::from_millis(2_500),
     node_timeout: SECOND,
     takeover_delay: Duration::ZERO,
     surplus: Duration::ZERO,
@@ -47,6 +51,23 @@ fn granted(terms: Terms, may_acquire: bool, millis: u64) -> LeaseMachine {
         let _ = lease.handle(event, at(millis));
     }
     lease
+}
+
+/// A lease that its caller has received at 0.
+fn delivered(terms: Terms) -> LeaseMachine {
+    let mut lease = granted(terms, true, 0);
+    let _ = lease.handle(Event::Deliver, at(0));
+    lease
+}
+
+/// Renews a lease in no time, and returns the request.
+fn renew(lease: &mut LeaseMachine, millis: u64) -> Extension {
+    let extension = lease.extend(Length::FullTtl, &[None], DriftFactor::DEFAULT, at(millis));
+    let round = extension.round;
+    for event in [Event::Vote(grant_of(round, 0, None)), Event::Conclude { round, may_acquire: true }] {
+        let _ = lease.handle(event, at(millis));
+    }
+    extension
 }
 
 /// Whether these events at time 0 release the keys.

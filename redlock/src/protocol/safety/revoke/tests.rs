@@ -1,8 +1,10 @@
+use super::force::{Countdown, has_only_leftovers, leftovers};
 use super::*;
-use crate::id::MemoryStatus;
-use crate::protocol::Quorum;
+use crate::id::{MemoryStatus, NodeSetConfig};
+use crate::protections::Protections;
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::tests::{OURS, admitted, quarantined};
+use crate::protocol::{DriftFactor, Quorum};
 
 const NOW: Instant = Instant::from_nanos(0);
 const LEFT: Duration = Duration::from_secs(5);
@@ -210,4 +212,75 @@ fn node_with_a_moved_clock_confirms_nothing() {
     let mut snapshot = view("--?");
     snapshot.nodes[0].rejection = Some(Rejection::ClockMoved(1));
     assert!(!Revocation::new(A, 3, NOW).has_ended(&snapshot));
+}
+
+/// The second at which a countdown is over, if `nodes` gives a snapshot every `interval` seconds.
+fn end_of_countdown(interval: usize, nodes: impl Fn(u64) -> Snapshot) -> Option<u64> {
+    let mut revocation = Revocation::new(A, 3, NOW);
+    let mut countdown = Countdown::new(3, MAX_TTL, DriftFactor::DEFAULT, Protections::default());
+
+    (0..200).step_by(interval).find(|&second| {
+        let (snapshot, now) = (nodes(second), NOW + Duration::from_secs(second));
+        revocation.observe(&snapshot, now, MAX_TTL);
+        countdown.observe(&revocation, &snapshot, &(now..now));
+        countdown.is_over()
+    })
+}
+
+#[test]
+fn countdown_lasts_for_max_ttl_and_the_drift() {
+    // The first snapshot after 30.3 s needs a second one to confirm it.
+    for nodes in ["ttt", "tt?", "tta", "t-?"] {
+        assert_eq!(end_of_countdown(1, |_| view(nodes)), Some(32), "{nodes}");
+    }
+}
+
+#[test]
+fn countdown_needs_a_node_of_every_quorum() {
+    for nodes in ["taa", "t??", "tf?", "ta?"] {
+        assert_eq!(end_of_countdown(1, |_| view(nodes)), None, "{nodes}");
+    }
+}
+
+#[test]
+fn countdown_begins_again_after_a_gap() {
+    for gap in ["t??", "ta?", "tf?"] {
+        assert_eq!(end_of_countdown(1, |second| view(if second == 9 { gap } else { "tt?" })), Some(42));
+    }
+
+    // These tombstones may have expired between any two snapshots.
+    assert_eq!(end_of_countdown(6, |_| view("ttt")), None);
+}
+
+#[test]
+fn countdown_begins_again_after_an_unseen_restart() {
+    let nodes = |second| {
+        let mut snapshot = view("tt?");
+        snapshot.nodes[0].status =
+            admitted(if second < 10 { 1 } else { 2 }, NodeSetConfig { max_ttl: MAX_TTL, ..OURS });
+        snapshot
+    };
+    assert_eq!(end_of_countdown(1, nodes), Some(42));
+}
+
+#[test]
+fn countdown_follows_a_greater_max_ttl_in_a_marker() {
+    let mut snapshot = view("ttt");
+    snapshot.nodes[2].status = admitted(3, NodeSetConfig { max_ttl: 2 * MAX_TTL, ..OURS });
+    assert_eq!(end_of_countdown(1, |_| snapshot.clone()), Some(62));
+}
+
+#[test]
+fn unjudged_node_starts_no_countdown() {
+    let mut snapshot = view("tt?");
+    snapshot.nodes[0].rejection = Some(Rejection::Unjudged);
+    assert_eq!(end_of_countdown(1, |_| snapshot.clone()), None);
+}
+
+#[test]
+fn leftovers_never_hide_a_holder() {
+    assert_eq!(leftovers(&view("ttb")), [((&A.tombstone()).into(), false)]);
+    for (nodes, expected) in [("tt--", true), ("ttbb", false), ("tt??", false)] {
+        assert_eq!(has_only_leftovers(&Snapshot { witnesses: 3, ..view(nodes) }), expected, "{nodes}");
+    }
 }

@@ -5,7 +5,7 @@
 //! namespace.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
@@ -55,12 +55,12 @@ fn everything_works_with(boottime: i64, monotonic: i64) {
     let looked = numbers(&lines[0], "look true");
     assert!(looked[0] >= now + SHORT_TTL.as_nanos() as u64, "{looked:?}");
 
-    // Renewals now fail. The timer must fire at the end of the validity, and no earlier. On the
-    // wrong clock it would be off by days.
+    // Renewals now fail. The timer must fire at the stop margin, and no earlier. On the wrong
+    // clock it would be off by days.
     fleet.iter().take(2).for_each(|server| server.pause().unwrap());
     let lost = numbers(&holder.line(), "lost");
     let [lost_at, valid_until] = lost[..] else { panic!("{lost:?}") };
-    let lead = Duration::from_millis(1).as_nanos() as u64;
+    let lead = (SHORT_TTL / 4).as_nanos() as u64;
     assert!(lost_at >= valid_until - lead, "{lost:?}");
     assert!(valid_until >= looked[0] && valid_until <= lost_at + lead, "{lost:?} {looked:?}");
 }

@@ -114,7 +114,7 @@ impl Cell {
     pub(super) fn relied_on(&self) -> Duration {
         let state = self.state();
         let holders = state.holders.iter().filter(|held| held.is_valid()).map(Held::remaining);
-        let terms = state.terms.iter().filter(|term| term.is_valid()).map(Term::remaining);
+        let terms = state.terms.iter().filter(|term| term.is_valid()).map(|term| term.remaining());
         let promised = state.promised.map(|end| end.saturating_duration_since(Instant::now()));
         holders.chain(terms).chain(promised).max().unwrap_or_default()
     }

@@ -166,3 +166,20 @@ fn first_lock_is_reacquired_if_lost_during_the_wait() {
         assert_eq!(holders(&world, &sets.name), [3, 3]);
     }
 }
+
+#[test]
+fn success_of_a_job_is_recorded_in_both_groups() {
+    for sets in &Sets::both() {
+        let (world, client) = setting(sets);
+        let job = |groups: &redlock::LockGroups| groups.lock(&sets.name).once_per(100 * TTL).retry_failed();
+        drop(world.sim.block_on(job(&client.changing).acquire()).unwrap());
+
+        let retry = world.sim.block_on(job(&client.changing).acquire()).unwrap();
+        world.sim.block_on(retry.mark_succeeded()).unwrap();
+        world.sim.block_on(retry.finish());
+
+        for groups in [&client.old, &client.new] {
+            assert!(matches!(world.sim.block_on(job(groups).acquire()), Err(AcquireError::NotDue(_))));
+        }
+    }
+}

@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::executor::block_on;
 use futures::future::poll_immediate;
-use redlock::testing::held_of;
 use redlock::{AcquireError, Held, Lock, RunError};
 use redlock_testkit::support::{eventually, patient};
 
@@ -85,7 +84,7 @@ async fn used_up_budget_hides_no_loss() {
     let ttl = Duration::from_secs(2);
     let calls = [
         locks.lock("a").ttl(ttl).run(work).map(drop).boxed_local(),
-        locks.election("b").ttl(ttl).keep_running(|term| work(held_of(&term))).map(drop).boxed_local(),
+        locks.election("b").ttl(ttl).keep_running(|term| work(Held::clone(&term))).map(drop).boxed_local(),
     ];
     for mut call in calls {
         while held.borrow().is_none() {

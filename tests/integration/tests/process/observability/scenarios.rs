@@ -68,6 +68,7 @@ scenarios! {
     elections {
         leaders_come_and_go,
         work_of_a_leader_fails,
+        clean_up_fails_after_a_refused_step,
         token_outlasts_the_grace,
         token_is_forgotten,
         clean_up_is_cancelled,
@@ -90,6 +91,8 @@ scenarios! {
         #[ignore = "second tier: needs real time"]
         renewal_fails_for_a_while,
         step_takes_too_long,
+        step_is_abandoned,
+        cancelled_work_counts_as_lost,
         keys_are_lost,
         many_locks_fail_in_few_lines,
         somebody_else_has_it,

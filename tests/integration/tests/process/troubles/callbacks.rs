@@ -171,7 +171,7 @@ pub(super) fn overrun_hook() -> Callback {
 
         let leadership = program.lead(&program.locks.election("hooked").on_overrun(|_| trap::pass()));
         program.steal("hooked");
-        drop(block_on(leadership.verify()));
+        drop(block_on(leadership.extend()));
         eventually("the hook is called", || trap::hits() > 0);
     })
 }

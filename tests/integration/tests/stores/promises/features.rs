@@ -111,6 +111,28 @@ pub(super) fn job_starts_once_per_period(fixture: &Fixture, name: &str) {
     fixture.assert_not_after(started + PERIOD + clock_error);
 }
 
+pub(super) fn job_counts_once_it_has_succeeded(fixture: &Fixture, name: &str) {
+    let [job, rival] = [(); 2].map(|()| fixture.client().lock(name).once_per(LONG).retry_failed());
+    if !fixture.store.features.lists && fixture.client().as_async().nodes().len() > 1 {
+        assert!(matches!(job.acquire(), Err(AcquireError::CannotListPeriods { .. })));
+        return;
+    }
+
+    job.acquire().unwrap().finish();
+    let retry = rival.acquire().unwrap();
+    retry.mark_succeeded().unwrap();
+    retry.finish();
+    assert!(matches!(job.acquire(), Err(AcquireError::NotDue(_))));
+
+    // The record of a job that has outlasted its period is stored too, although it is over.
+    assert!(job.reset_period().unwrap().is_some());
+    let slow = rival.once_per(WORK).acquire().unwrap();
+    thread::sleep(2 * WORK);
+    slow.mark_succeeded().unwrap();
+    slow.finish();
+    eventually("the job is due again", || job.try_acquire().unwrap().is_some());
+}
+
 pub(super) fn readers_exclude_only_writers(fixture: &Fixture, name: &str) {
     let locks = fixture.client();
     let reader = fixture.client().lock(name).shared().ttl(locks.as_async().max_ttl());

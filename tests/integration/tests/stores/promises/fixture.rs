@@ -38,11 +38,17 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) fn start(store: &'static Store, tier: Tier) -> Self {
+        Self::with_settings(store, tier, "")
+    }
+
+    /// `settings` are further lines of the configuration.
+    pub(super) fn with_settings(store: &'static Store, tier: Tier, settings: &str) -> Self {
         let folder = TempDir::new().unwrap();
         let ensemble_size = if tier == Tier::First { 1 } else { 3 };
         let servers = Options { ensemble_size, ..Options::default() }.start(store.layout).unwrap();
 
         let mut config = store.layout.configuration(&servers.addresses()) + "prefix = \"redlock\"\n";
+        config += settings;
         if !store.is_guarded {
             config += "restartGuard = false\n";
         }

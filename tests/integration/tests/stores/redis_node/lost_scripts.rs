@@ -91,7 +91,7 @@ fn no_call_notices_a_flush(redis: RedisKind) {
     after_flush!(reader.release());
     let mut leadership = after_flush!(locks.election("e").campaign());
     let term = leadership.term();
-    after_flush!(term.verify());
+    after_flush!(term.extend());
     after_flush!(term.proclaim("x"));
     after_flush!(leadership.resign());
     let permit = after_flush!(locks.semaphore("s", 2).try_acquire()).unwrap();

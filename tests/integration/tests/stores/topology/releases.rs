@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use redlock::LocksBuilder;
 use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, wrapper};
+use redlock_testkit::support::SHORT_TTL;
 
 use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
@@ -106,6 +107,26 @@ fn period_given_back_in_a_failover_is_unconfirmed_and_repeated() {
     drop(guard);
     shut_down(&locks);
     assert!(block_on(client_of(group.server(1)).period("during")).unwrap().is_none());
+}
+
+#[test]
+fn success_in_a_failover_is_unconfirmed_and_repeated() {
+    let group = slow_sentinels();
+    let locks = locks(by_sentinels(&group));
+    let job = |name| locks.lock(name).once_per(LONG).retry_failed();
+    block_on(block_on(job("before").acquire()).unwrap().mark_succeeded()).unwrap();
+    let guard = block_on(job("during").ttl(SHORT_TTL).acquire()).unwrap();
+
+    group.server(1).promote().unwrap();
+    await_replicas(group.server(0), 1);
+    delay_replies(group.server(1));
+
+    let error = block_on(guard.mark_succeeded()).unwrap_err();
+    assert!(format!("{error:#}").contains("failover"), "{error:#}");
+
+    drop(guard);
+    shut_down(&locks);
+    assert!(block_on(client_of(group.server(1)).period("during")).unwrap().is_some());
 }
 
 fn assert_gives_back_beside_a_frozen_replica(builder: LocksBuilder, ttl: Duration) {

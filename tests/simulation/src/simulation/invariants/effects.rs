@@ -43,10 +43,10 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
     Ok(())
 }
 
-/// Whether the holder, or a step that it has abandoned, has needed the lock since then.
+/// Whether the holder, a step that it has abandoned, or its stop margin has needed the lock since then.
 fn was_needed_since(hold: &Hold, recently: Instant) -> bool {
     hold.let_go.is_none_or(|at| at >= recently)
-        || hold.steps.release_at.is_some_and(|at| hold.env.now() <= at + RELEASE_TIME)
+        || hold.release_at().is_some_and(|at| hold.env.now() <= at + RELEASE_TIME)
 }
 
 /// Whether no fault has kept the client from releasing its lease on this node.

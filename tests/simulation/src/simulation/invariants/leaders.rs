@@ -4,19 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use redlock::env::Env;
-use redlock::testing::was_forced_to_resign;
-use redlock::{Instant, LeadershipState, LockState, LostReason};
+use redlock::testing::was_forced_to_end;
+use redlock::{Instant, LockState, LostReason};
 
 use super::holds::{begun, successor};
 use super::{Rule, Verdict, forbid};
 use crate::simulation::call::{Call, Kind, Method};
 use crate::simulation::event::Event;
 use crate::simulation::scene::{Hold, Lease, Scene};
+use crate::simulation::workload::Feature;
 
 /// A validity can fall by this much between two events: a tick, on a fast clock.
 const MAX_EVENT_GAP: Duration = Duration::from_millis(50);
 
-fn has_cpu(scene: &Scene, client: usize) -> bool {
+pub(super) fn has_cpu(scene: &Scene, client: usize) -> bool {
     scene.now > scene.paused[client] && !scene.crashed[client]
 }
 
@@ -49,8 +50,8 @@ pub(super) fn work() -> Rule {
             }
 
             match term.state() {
-                LeadershipState::Resigned => forbid_work(hold, true, "after it has resigned")?,
-                LeadershipState::Lost(_) => {
+                LockState::Released => forbid_work(hold, true, "after it has resigned")?,
+                LockState::Lost(_) => {
                     forbid_work(hold, hold.is_past(), "beyond its validity")?;
 
                     let lost_at = *lost.entry(number).or_insert(scene.now);
@@ -81,7 +82,7 @@ pub(super) fn heartbeats() -> Rule {
 
             // A renewal may start at the instant at which a paused process continues.
             if has_cpu(scene, hold.client) {
-                let end = *ends.entry(number).or_insert(hold.env.now() + hold.held.ttl().get());
+                let end = *ends.entry(number).or_insert(hold.env.now() + scene.longest_validity(hold));
                 forbid(hold.held.valid_until() > end, || {
                     format!("call {} was renewed after a stall", hold.call)
                 })?;
@@ -183,17 +184,20 @@ fn was_waiting(scene: &Scene, call: &Call, term: &Hold) -> bool {
     scene.setting.clients[call.client].tasks == 1 && scene.leases.values().any(is_campaign)
 }
 
-/// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals
-/// were in time.
+/// A release is reported as a loss if late renewals had left only the stop margin, and never if all
+/// renewals were in time.
 pub(super) fn true_end() -> Rule {
-    // The terms with a late or failed renewal.
+    // The holds with a late or failed renewal.
     let mut troubled = BTreeSet::new();
-    // The terms whose work has ended, and whether they must report a loss.
+    // The holds whose work has ended, and whether they must report a loss.
     let mut expected = BTreeMap::new();
 
     Box::new(move |scene, event| {
-        // The stop margins of the workload are an eighth to a half of the TTL.
-        for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.term.is_some()) {
+        // Watching every hold at every event would slow down the runs that have many.
+        let is_watched = |hold: &Hold| hold.term.is_some() || scene.setting.has(Feature::CleanUps);
+
+        // The stop margins of the workload are at most half of the TTL.
+        for (number, hold) in scene.open_holds().filter(|(_, hold)| is_watched(hold)) {
             let is_late = hold.held.remaining() <= hold.held.ttl().get() / 2 + MAX_EVENT_GAP;
             if is_late || hold.held.renewal_error().is_some() {
                 troubled.insert(number);
@@ -205,20 +209,19 @@ pub(super) fn true_end() -> Rule {
             // With a token, the end of the future decides. That is no event.
             Event::LetGo { hold: number } if !scene.holds[*number].has_token => {
                 let hold = &scene.holds[*number];
-                if hold.is_stalled() || !troubled.contains(number) {
-                    expected.insert(*number, false);
-                } else if hold.held.remaining() <= hold.held.ttl().get() / 8 {
+                if scene.is_at_risk(hold) && scene.must_be_renewed(hold) {
                     expected.insert(*number, true);
+                } else if is_watched(hold) && (hold.is_stalled() || !troubled.contains(number)) {
+                    expected.insert(*number, false);
                 }
             }
             Event::Tick => {
                 while let Some((number, is_loss)) = expected.pop_first() {
                     let hold = &scene.holds[number];
-                    let Some(term) = &hold.term else { continue };
-                    let has_resigned = term.state() == LeadershipState::Resigned;
-                    forbid(has_resigned && was_forced_to_resign(term) != is_loss, || {
-                        let truth = if is_loss { "a loss" } else { "a resignation" };
-                        format!("call {} does not report the end of its term as {truth}", hold.call)
+                    let is_released = hold.held.state() == LockState::Released;
+                    forbid(is_released && was_forced_to_end(&hold.held) != is_loss, || {
+                        let truth = if is_loss { "a loss" } else { "a release" };
+                        format!("call {} does not report the end of its hold as {truth}", hold.call)
                     })?;
                 }
             }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use redlock::LockName;
 
-use super::{Rule, Verdict};
-use crate::simulation::call::{Action, Call, CallResult, Kind, Method};
+use super::{Rule, Verdict, forbid};
+use crate::simulation::call::{Action, Call, CallResult, Kind, Method, Request};
 use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
 use crate::simulation::scene::{Hold, Phase, Scene};
@@ -47,18 +47,82 @@ fn has_two_records(scene: &Scene, call: &Call) -> bool {
 /// No job starts, and no query says "due", within the period of an earlier start. Only the holder
 /// that began a period can give it back.
 pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let (number, name) = match event {
-        Event::Acquired { hold } if scene.request_of(&scene.holds[*hold]).once_per.is_some() => {
-            (scene.holds[*hold].call, &scene.holds[*hold].name)
-        }
-        Event::Ended { call, result: CallResult::Due(name) } => (*call, name),
-        _ => return Ok(()),
-    };
+    let Some((number, name)) = found_due(scene, event) else { return Ok(()) };
 
-    match scene.holds.iter().find(|start| start.name == *name && must_see_period(scene, number, start)) {
+    let mut starts = scene.holds.iter().filter(|start| !scene.request_of(start).retries_failed);
+    match starts.find(|start| start.name == *name && must_see_period(scene, number, start)) {
         Some(start) => Err(format!("{name:?} is due for call {number} in the period of call {}", start.call)),
         None => Ok(()),
     }
+}
+
+/// The call that finds a job due with this event, and the job's name.
+fn found_due<'a>(scene: &'a Scene, event: &'a Event<'_>) -> Option<(usize, &'a LockName)> {
+    match event {
+        Event::Acquired { hold } if scene.request_of(&scene.holds[*hold]).once_per.is_some() => {
+            Some((scene.holds[*hold].call, &scene.holds[*hold].name))
+        }
+        Event::Ended { call, result: CallResult::Due(name) } => Some((*call, name)),
+        _ => None,
+    }
+}
+
+/// A confirmed `mark_succeeded`.
+struct Success {
+    hold: usize,
+    /// Whether the lock was still valid at the confirmation.
+    is_in_time: bool,
+    /// The first call that began after it.
+    next_call: usize,
+}
+
+/// The same rule for a job with `retry_failed`, from the confirmation of its success on.
+pub(super) fn success_counts() -> Rule {
+    let mut successes = Vec::new();
+    Box::new(move |scene, event| {
+        if let Event::Ended { call, result: CallResult::Ok } = event
+            && let Action::MarkSucceeded(hold) = scene.calls[*call].action
+        {
+            let is_in_time = scene.holds[hold].held.is_valid();
+            successes.push(Success { hold, is_in_time, next_call: scene.calls.len() });
+        }
+
+        let Some((number, name)) = found_due(scene, event) else { return Ok(()) };
+        for success in &successes {
+            let start = &scene.holds[success.hold];
+            forbid(start.name == *name && must_see_success(scene, number, success), || {
+                format!("{name:?} is due for call {number} after the success of call {}", start.call)
+            })?;
+        }
+
+        Ok(())
+    })
+}
+
+fn must_see_success(scene: &Scene, number: usize, success: &Success) -> bool {
+    let start = &scene.holds[success.hold];
+    if !must_see_period(scene, number, start) {
+        return false;
+    }
+
+    // The job's links at its start do not show which nodes have got the record.
+    let since = scene.leases[&start.owner].sent;
+    if scene.emptied.iter().any(|&emptied| emptied >= Some(since)) {
+        return false;
+    }
+
+    // Only the lock orders a success before a call that was already in progress.
+    let follows = number >= success.next_call;
+    if success.is_in_time {
+        return follows || scene.calls[number].request().is_some();
+    }
+
+    // After a loss, the record of any later holder outranks the success.
+    let may_outrank = |(other, call): (usize, &Call)| {
+        let uses_period = call.wants(&start.name) && call.request().is_some_and(Request::uses_period);
+        uses_period && other != number && other != start.call && call.lasted_until(start.acquired)
+    };
+    follows && !scene.calls.iter().enumerate().any(may_outrank)
 }
 
 /// Whether `start` has begun a period that still lasts, and that the call with this number must
@@ -105,7 +169,8 @@ fn is_in_every_quorum(scene: &Scene, call: &Call, start: &Hold) -> bool {
 }
 
 /// "Not due" needs a start whose period has not ended, been reset or been given back. A call that
-/// failed or was cancelled counts as a start only if a fault may have prevented its rollback.
+/// failed or was cancelled counts as a start only if a fault may have prevented its rollback. One
+/// with `retry_failed` counts only if it has reported a success.
 pub(super) fn no_false_skip() -> Rule {
     let mut successes = Vec::new();
     Box::new(move |scene, event| {
@@ -124,6 +189,10 @@ pub(super) fn no_false_skip() -> Rule {
                 continue;
             }
 
+            if awaits_success(scene, other, name) {
+                continue;
+            }
+
             let was_ended =
                 successes.iter().any(|&end| must_see_end(scene, call, &scene.calls[end], other, name));
             if !was_ended {
@@ -133,6 +202,17 @@ pub(super) fn no_false_skip() -> Rule {
 
         Err(format!("{name:?} is not due for call {number}, and no start explains that"))
     })
+}
+
+/// Whether the call with this number has `retry_failed`, and has reported no success of this job.
+fn awaits_success(scene: &Scene, starter: usize, name: &LockName) -> bool {
+    let reports_success = |call: &Call| {
+        let Action::MarkSucceeded(number) = call.action else { return false };
+        scene.holds[number].call == starter && scene.holds[number].name == *name
+    };
+
+    let retries_failed = scene.calls[starter].request().is_some_and(|request| request.retries_failed);
+    retries_failed && !scene.calls.iter().any(reports_success)
 }
 
 /// Whether `starter` may have recorded a period that lasted until `call` began.

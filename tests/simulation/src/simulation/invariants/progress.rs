@@ -222,17 +222,23 @@ fn idle_limit(scene: &Scene, call: &Call) -> Duration {
     limit + others as u32 * MAX_ROUND_TRIP
 }
 
-/// The hold that ends with this event, if it was lost and no caller asked for that.
+/// The hold whose work or step ends with this event, if it was lost and no caller asked for that.
 pub(super) fn unintended_loss<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(&'a Hold, LostReason)> {
-    let Event::LetGo { hold } = event else { return None };
+    let (Event::LetGo { hold } | Event::StepDone { hold } | Event::StepAbandoned { hold, .. }) = event else {
+        return None;
+    };
     let hold = &scene.holds[*hold];
     let LockState::Lost(reason) = hold.held.state() else { return None };
 
-    let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
-        || (reason == LostReason::Stalled && hold.is_stalled())
+    // An admitted step is renewed until its stated end despite any of these.
+    let has_stopped_renewals = (reason == LostReason::RenewLimit
+        && scene.request_of(hold).renew_limit.is_some())
         || (reason == LostReason::Stalled && has_outlasted_grace(scene, hold))
-        || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty())
         || scene.processes[hold.process].phase == Phase::Closed;
+
+    let is_intended = (has_stopped_renewals && hold.timely_step().is_none())
+        || (reason == LostReason::Stalled && hold.is_stalled())
+        || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty());
     if is_intended {
         return None;
     }

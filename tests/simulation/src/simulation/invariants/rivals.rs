@@ -26,7 +26,7 @@ pub(super) fn noticed() -> Rule {
         }
         if let Some((_, new)) = begun(scene, event) {
             for (number, old) in scene.open_holds().filter(|(_, old)| must_notice(scene, old, new)) {
-                let limit = old.held.valid_until().max(old.env.now() + old.held.ttl().get());
+                let limit = old.held.valid_until().max(old.env.now() + scene.longest_validity(old));
                 limits.push((number, limit));
             }
         }

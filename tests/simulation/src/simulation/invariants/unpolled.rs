@@ -49,6 +49,8 @@ fn has_had_no_fault(scene: &Scene, node: usize, lease: &Lease) -> bool {
 fn latest_end(scene: &Scene, lease: &Lease, stalls: &[Stall]) -> Option<Instant> {
     let unused_since = match lease.hold {
         Some(_) if is_kept(scene, lease) => return None,
+        // Such a lease is never offered to a waiter.
+        Some(hold) if scene.holds[hold].steps.has_long => return None,
         Some(hold) => scene.holds[hold].let_go?,
         None => lease.sent,
     };

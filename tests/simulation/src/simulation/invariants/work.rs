@@ -66,10 +66,7 @@ fn destructor_precedes_release(scene: &Scene, hold: &Hold) -> Verdict {
 }
 
 fn release_follows_work(scene: &Scene, node: usize, owner: &OwnerToken) -> Verdict {
-    let Some(number) = scene.leases.get(owner).and_then(|lease| lease.hold) else { return Ok(()) };
-
-    // The holds are gone when a run closes.
-    let Some(hold) = scene.holds.get(number) else { return Ok(()) };
+    let Some(hold) = scene.latest_hold_of(owner) else { return Ok(()) };
 
     let is_working = hold.let_go.is_none() && !scene.crashed[hold.client];
     forbid(is_working || scene.is_delayed(hold), || {

@@ -132,6 +132,7 @@ impl Scene {
             cancels_on_wake: false,
             is_dropped: false,
             has_withdrawn: false,
+            is_forced: false,
             holds: 0,
         });
         self.calls.len() - 1

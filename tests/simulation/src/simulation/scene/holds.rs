@@ -68,10 +68,14 @@ pub(crate) struct Hold {
     pub(crate) is_left_to_expire: bool,
     /// Whether the library has dropped its work for a loss, a lack of validity or a stall.
     pub(crate) is_cut_short: bool,
-    /// Whether its renewals were failing or late when its holder let go.
+    /// Whether its renewals were failing when its holder let go, or late when its work ended.
     pub(crate) has_ended_in_outage: bool,
-    /// Whether its leader had less validity than its stop margin when it let go.
-    pub(crate) has_ended_at_risk: bool,
+    /// The end of its validity, if its work has ended within the stop margin. By its own clock.
+    pub(crate) margin_ends: Option<Instant>,
+    /// Whether the library has polled its work, and not dropped it yet.
+    pub(crate) is_supervised: bool,
+    /// The shortest time that its work has asked for a clean-up.
+    pub(crate) clean_up: Option<Duration>,
     /// Whether its leader's work has returned an error, missed a heartbeat or been revoked.
     pub(crate) has_failed: bool,
     /// Whether its work has a token, and cannot be cancelled.
@@ -89,37 +93,60 @@ pub(crate) struct Hold {
 /// The steps of a hold, which has at most one at a time. All times are by the holder's clock.
 #[derive(Debug, Default)]
 pub(crate) struct Steps {
+    /// Whether a step has begun, or a long one was asked for.
     pub(crate) has_any: bool,
-    /// The end of the stated time of the step that is running.
-    running_until: Option<Instant>,
-    /// The latest end of the stated time of an abandoned step, counted from its start.
-    promised_until: Option<Instant>,
-    /// The same, counted from the time at which it was abandoned.
+    /// Whether a long step was asked for.
+    pub(crate) has_long: bool,
+    running: Option<Step>,
+    /// The steps that were abandoned.
+    abandoned: Vec<Step>,
+    /// The latest end of the stated time of an abandoned step, counted from its abandonment.
     pub(crate) release_at: Option<Instant>,
+    /// The time at which the latest step has ended, or else is overdue.
+    pub(crate) over_at: Option<Instant>,
+    /// The same, with the time that the result of a step gets to reach its work.
+    pub(crate) result_at: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Step {
+    /// The end of the stated time.
+    pub(crate) end: Instant,
+    pub(crate) is_long: bool,
 }
 
 impl Steps {
-    pub(super) fn begin(&mut self, end: Instant) {
+    pub(super) fn ask_for_long(&mut self) {
         self.has_any = true;
-        self.running_until = Some(end);
+        self.has_long = true;
     }
 
-    pub(super) fn finish(&mut self) {
-        self.running_until = None;
+    pub(super) fn begin(&mut self, step: Step) {
+        self.has_any = true;
+        self.running = Some(step);
+        self.over_at = Some(step.end);
+        self.result_at = Some(step.end);
     }
 
-    pub(super) fn abandon(&mut self, release_at: Instant) {
-        self.promised_until = self.promised_until.max(self.running_until.take());
-        self.release_at = self.release_at.max(Some(release_at));
+    pub(super) fn finish(&mut self, now: Instant) {
+        self.running = None;
+        self.over_at = self.over_at.min(Some(now));
+        self.result_at = self.result_at.min(Some(now + Duration::from_millis(100)));
     }
 
-    pub(crate) fn is_running(&self) -> bool {
-        self.running_until.is_some()
+    pub(super) fn abandon(&mut self, longest: Duration, now: Instant) {
+        self.abandoned.extend(self.running);
+        self.release_at = self.release_at.max(Some(now + longest));
+        self.finish(now);
     }
 
-    /// The time before which not even an outage may let a rival in.
-    pub(crate) fn protected_until(&self) -> Option<Instant> {
-        self.running_until.max(self.promised_until)
+    pub(crate) fn running(&self) -> Option<Step> {
+        self.running
+    }
+
+    /// The steps during which not even an outage may let a rival in now.
+    pub(crate) fn protected(&self, now: Instant) -> impl Iterator<Item = &Step> {
+        self.running.iter().chain(&self.abandoned).filter(move |step| now < step.end)
     }
 }
 
@@ -134,6 +161,26 @@ impl Hold {
         self.heartbeat_due.is_some_and(|due| self.env.now() >= due)
     }
 
+    /// The step that is running, unless it is overdue.
+    pub(crate) fn timely_step(&self) -> Option<Step> {
+        self.steps.running.filter(|step| self.env.now() < step.end)
+    }
+
+    pub(crate) fn is_in_long_step(&self) -> bool {
+        self.timely_step().is_some_and(|step| step.is_long)
+    }
+
+    /// Whether its work has outlasted a guard in two groups. Each then judges the end by itself.
+    pub(crate) fn ends_in_each_group(&self) -> bool {
+        self.has_token && self.owners.len() > 1
+    }
+
+    /// The time before which an abandoned step or the stop margin forbids a release, by its own
+    /// clock.
+    pub(crate) fn release_at(&self) -> Option<Instant> {
+        self.steps.release_at.max(self.margin_ends)
+    }
+
     /// Whether its validity has ended by its own clock.
     pub(crate) fn is_past(&self) -> bool {
         self.env.now() >= self.held.valid_until()
@@ -143,6 +190,11 @@ impl Hold {
 impl Scene {
     pub(crate) fn open_holds(&self) -> impl Iterator<Item = (usize, &Hold)> {
         self.open.iter().map(|&hold| (hold, &self.holds[hold]))
+    }
+
+    /// `None` if no caller has got the lease, or the run has closed.
+    pub(crate) fn latest_hold_of(&self, owner: &OwnerToken) -> Option<&Hold> {
+        self.holds.get(self.leases.get(owner)?.hold?)
     }
 
     pub(crate) fn request_of(&self, hold: &Hold) -> &Request {
@@ -156,14 +208,49 @@ impl Scene {
 
     /// Whether the keys of a hold may stay for its takeover delay.
     pub(crate) fn may_be_delayed(&self, hold: &Hold) -> bool {
-        self.is_delayed(hold) || (hold.has_ended_at_risk && !self.request_of(hold).takeover_delay.is_zero())
+        self.is_delayed(hold)
+            || (hold.margin_ends.is_some() && !self.request_of(hold).takeover_delay.is_zero())
     }
 
-    /// Whether a leader has less validity than its stop margin.
-    pub(super) fn is_at_risk(&self, hold: &Hold) -> bool {
-        let Some(margin) = self.request_of(hold).stop_margin else { return false };
+    /// Whether a hold is valid, but for no longer than its stop margin.
+    pub(crate) fn is_at_risk(&self, hold: &Hold) -> bool {
+        hold.held.is_valid() && hold.held.remaining() <= self.request_of(hold).margin()
+    }
 
-        hold.held.is_valid() && hold.held.remaining() <= margin
+    /// The most validity that a renewal can give to a hold.
+    pub(crate) fn longest_validity(&self, hold: &Hold) -> Duration {
+        if hold.steps.has_long { self.setting.longest_ttl } else { hold.held.ttl().get() }
+    }
+
+    /// The validity at which work outside of a step must be cancelled.
+    pub(crate) fn reserve_of(&self, hold: &Hold) -> Duration {
+        let margin = self.request_of(hold).margin();
+        hold.clean_up.map_or(margin, |clean_up| clean_up.min(margin) / 4)
+    }
+
+    /// Whether the renewals of a hold cannot have been stopped on purpose.
+    pub(crate) fn must_be_renewed(&self, hold: &Hold) -> bool {
+        let request = self.request_of(hold);
+
+        // The limit counts from a moment within the call, on a clock that may be fast.
+        let since_call = self.now.saturating_since(self.calls[hold.call].began);
+        let may_be_past_limit = request.renew_limit.is_some_and(|limit| since_call >= limit * 99 / 100);
+        let may_be_past_grace = hold.has_token && request.grace.is_some();
+
+        !may_be_past_limit && !may_be_past_grace && !hold.is_stalled()
+    }
+
+    /// Records that the work of a hold ends now. Work tokens may remain.
+    pub(super) fn on_end_of_work(&mut self, number: usize) {
+        let hold = &self.holds[number];
+        if !self.is_at_risk(hold) {
+            return;
+        }
+
+        let is_late = self.must_be_renewed(hold) && !hold.ends_in_each_group();
+        let hold = &mut self.holds[number];
+        hold.margin_ends = Some(hold.env.now() + hold.held.remaining());
+        hold.has_ended_in_outage |= is_late;
     }
 
     /// Whether a lock may have a second holder through no fault of the library.
@@ -212,7 +299,9 @@ impl Scene {
             is_left_to_expire: false,
             is_cut_short: false,
             has_ended_in_outage: false,
-            has_ended_at_risk: false,
+            margin_ends: None,
+            is_supervised: false,
+            clean_up: None,
             has_failed: false,
             has_token: false,
             steps: Steps::default(),

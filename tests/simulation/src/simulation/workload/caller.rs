@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
-use redlock::{Held, Term};
+use redlock::{Held, StopReason, Term};
 
 use super::Feature;
 use super::wakers::FreshWakers;
@@ -190,6 +190,21 @@ impl Holder {
         if let Some(reason) = self.held.lost().await {
             self.ledger.tell(&Event::Told { hold: self.hold, reason });
         }
+    }
+
+    pub(super) async fn stop_requested(&self) -> StopReason {
+        self.ledger.tell(&Event::Watches { hold: self.hold, clean_up: Duration::MAX });
+        self.held.stop_requested().await
+    }
+
+    pub(super) async fn at_risk(&self, margin: Duration) {
+        self.ledger.tell(&Event::Watches { hold: self.hold, clean_up: margin });
+        self.held.at_risk(margin).await;
+    }
+
+    pub(super) fn is_at_risk(&self) -> bool {
+        let scene = &self.ledger.now().scene;
+        scene.is_at_risk(&scene.holds[self.hold])
     }
 
     pub(super) fn was_polled_late(&self) -> bool {

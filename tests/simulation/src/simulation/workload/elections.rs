@@ -7,7 +7,6 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use redlock::testing::held_of;
 use redlock::{CampaignError, Election, StopReason, Term};
 
 use super::caller::{Caller, Holder};
@@ -63,15 +62,12 @@ impl Process {
             ..Request::new(target.clone(), ttl, wait)
         };
         let caller = self.begin(Action::Acquire(request));
-        let reserve = stop_margin / 4;
         let result = match method {
-            Method::Run if has_tokens => {
-                Box::pin(self.lead_with_tokens(&caller, &target, &election, reserve)).await
-            }
+            Method::Run if has_tokens => Box::pin(self.lead_with_tokens(&caller, &target, &election)).await,
             Method::Run if self.world.setting.has(Feature::FailingWork) => {
-                Box::pin(self.keep_running(&caller, &target, &election, timeout, reserve)).await
+                Box::pin(self.keep_running(&caller, &target, &election, timeout)).await
             }
-            Method::Run => Box::pin(self.run_election(&caller, &target, &election, timeout, reserve)).await,
+            Method::Run => Box::pin(self.run_election(&caller, &target, &election, timeout)).await,
             _ => Box::pin(self.campaign(&caller, &target, &election, method, timeout)).await,
         };
         match result {
@@ -91,7 +87,7 @@ impl Process {
         let (caller, target) = (self.begin(Action::Acquire(request.clone())), &request.targets[0]);
         let election = self.locks.election(&target.name).ttl(request.ttl).wait_at_most(wait);
         let mut leadership = Box::pin(election.campaign()).await?;
-        let holder = caller.got(target, 0, held_of(&leadership), Some(leadership.term()));
+        let holder = caller.got(target, 0, redlock::Held::clone(&leadership), Some(leadership.term()));
         caller.end(&CallResult::Ok);
         drop(holder);
         drop(leadership.resign().await);
@@ -118,18 +114,18 @@ impl Process {
             caller.end(&CallResult::Busy);
             return Ok(());
         };
-        let holder = caller.got(target, 0, held_of(&leadership), Some(leadership.term()));
+        let holder = caller.got(target, 0, redlock::Held::clone(&leadership), Some(leadership.term()));
         caller.end(&CallResult::Ok);
         let work = self.begin_work(leadership.term(), &holder, timeout);
         if let Either::Left((StopReason::Stalled, _)) =
-            select(pin!(leadership.stop_requested()), pin!(self.lead(&work, &holder))).await
+            select(pin!(holder.stop_requested()), pin!(self.lead(&work, &holder))).await
         {
             // The work stays stuck, perhaps beyond its validity. In between it tries to save its
             // term.
             for _ in 0..self.world.below(4) {
                 self.rest(self.world.millis(600)).await;
                 self.heartbeat(&work);
-                drop(leadership.verify().await);
+                drop(leadership.extend().await);
             }
         }
         if self.world.sometimes(Feature::FailingWork, 6) {
@@ -155,19 +151,18 @@ impl Process {
         target: &Target,
         election: &Election,
         timeout: Option<Duration>,
-        reserve: Duration,
     ) -> Result<(), CampaignError> {
         let world = &self.world;
         let latest = Mutex::new(None);
         let work = |term: Term| {
-            let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
-            let work = self.begin_work(term.clone(), &holder, timeout);
+            let holder = caller.got(target, 0, redlock::Held::clone(&term), Some(term.clone()));
+            let work = self.begin_work(term, &holder, timeout);
             *latest.lock().unwrap() = Some(work.clone());
-            self.cancellable(caller, holder.number(), reserve, async move {
+            self.cancellable(holder.number(), async move {
                 if world.below(3) == 0 {
                     self.lead(&work, &holder).await;
                 } else if let Either::Left(_) =
-                    select(pin!(term.stop_requested()), pin!(self.lead(&work, &holder))).await
+                    select(pin!(holder.stop_requested()), pin!(self.lead(&work, &holder))).await
                 {
                     self.rest(world.millis(world.dice().one_of(&[1, 20, 200, 1_000]))).await;
                 }
@@ -207,13 +202,12 @@ impl Process {
         target: &Target,
         election: &Election,
         timeout: Option<Duration>,
-        reserve: Duration,
     ) -> Result<(), CampaignError> {
         let world = &self.world;
         let work = |term: Term| {
-            let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
+            let holder = caller.got(target, 0, redlock::Held::clone(&term), Some(term.clone()));
             let work = self.begin_work(term, &holder, timeout);
-            self.cancellable(caller, holder.number(), reserve, async move {
+            self.cancellable(holder.number(), async move {
                 if world.sometimes(Feature::Standbys, 2) {
                     self.stall_repeatedly(&work).await;
                 }
@@ -296,6 +290,9 @@ impl Process {
 
     async fn serve(&self, term: &Term, holder: &Holder) {
         let time = self.draw_hold_time();
+        if self.wants_long_step(3) {
+            return Box::pin(self.work_in_long_step(std::slice::from_ref(holder))).await;
+        }
         if self.world.sometimes(Feature::StatedSteps, 2) {
             return self.work_in_stated_steps(std::slice::from_ref(holder), time).await;
         }
@@ -303,7 +300,7 @@ impl Process {
         if self.world.below(3) == 0 {
             drop(term.proclaim(format!("at {}", self.world.below(1_000))).await);
             self.rest(time / 2).await;
-            drop(term.verify().await);
+            drop(term.extend().await);
         }
         self.rest(time).await;
     }

@@ -72,6 +72,10 @@ pub(crate) enum Feature {
     HoldAtLeast,
     /// Jobs have periods, and some give them back.
     OncePer,
+    /// Most jobs count only once they report a success, which some do after a loss.
+    RetryFailed,
+    /// Most revocations are forced.
+    ForceRevoke,
     /// Candidates have priorities.
     Priorities,
     TakeoverDelay,
@@ -118,6 +122,10 @@ pub(crate) enum Feature {
     Steps,
     /// Work calls `step`. Some steps overrun, are abandoned, or outlive their guards.
     StatedSteps,
+    /// Work calls `long_step` for more than the longest TTL, also during outages and shutdowns.
+    LongSteps,
+    /// Locks have other stop margins, and their work cleans up after `stop_requested` or `at_risk`.
+    CleanUps,
 }
 
 impl Feature {

@@ -29,6 +29,7 @@ macro_rules! with_options {
     ($type:ident, $lock:expr, $request:expr) => {{
         let lock = $lock.ttl($request.ttl).wait_at_most($request.wait);
         let lock = lock.hold_at_least($request.at_least).takeover_delay($request.takeover_delay);
+        let lock = $request.stop_margin.into_iter().fold(lock, $type::stop_margin);
         let lock = $request.retries.into_iter().fold(lock, $type::retries);
         $request.renew_limit.into_iter().fold(lock, $type::renew_at_most)
     }};
@@ -70,6 +71,9 @@ impl Process {
             renew_limit: profile.renew_limit,
             at_least: up_to(Feature::HoldAtLeast, max_ttl),
             takeover_delay: up_to(Feature::TakeoverDelay, max_ttl.saturating_sub(ttl)),
+            stop_margin: world
+                .sometimes(Feature::CleanUps, 2)
+                .then(|| dice.one_of(&[Duration::ZERO, ttl / 10, ttl / 2])),
             ..Request::new(self.draw_target(self.draw_name(), kind), ttl, dice.millis_in(&profile.wait))
         }
     }
@@ -154,9 +158,7 @@ impl Process {
             return self.work_with_tokens(holders, tokens).await;
         }
 
-        if self.world.sometimes(Feature::StatedSteps, 4)
-            && let Some(steps) = self.begin_spawned_steps(&holders)
-        {
+        if let Some(steps) = self.begin_spawned_steps(&holders).await {
             release.await;
             return self.finish_spawned_steps(holders, steps).await;
         }
@@ -227,7 +229,7 @@ impl Process {
             let holders = Arc::new([holder]);
             let resource = Arc::clone(&holders);
             let work = async move { self.hold(&*holders).await };
-            owning(resource, self.cancellable(caller, hold, Duration::ZERO, work))
+            owning(resource, self.cancellable(hold, work))
         };
         let result = match self.semaphore_for(target, request) {
             Some(semaphore) => semaphore.run(work).await,
@@ -237,15 +239,17 @@ impl Process {
         if let (Err(RunError::Lost(_)), Some(held)) = (&result, view.get())
             && held.state() == LockState::Released
         {
-            self.report_found_loss(held);
+            self.report_found_loss(caller);
         }
         result
     }
 
-    fn report_found_loss(&self, held: &Held) {
-        let owner = redlock::testing::owners_of(held)[0];
+    fn report_found_loss(&self, caller: &Caller<'_>) {
         let mut state = self.world.ledger.now();
-        if let Some(hold) = state.scene.leases[&owner].hold {
+        let hold = state.scene.holds.iter().rposition(|hold| hold.call == caller.number());
+
+        // Work that is cancelled at its margin ends in a release too.
+        if let Some(hold) = hold.filter(|&hold| !state.scene.holds[hold].is_cut_short) {
             state.tell(&Event::FoundLost { hold });
         }
     }
@@ -257,6 +261,7 @@ impl Process {
         };
         let lock = if target.is_shared() { lock.shared() } else { lock };
         let lock = request.once_per.into_iter().fold(lock, Lock::once_per);
+        let lock = if request.retries_failed { lock.retry_failed() } else { lock };
         with_options!(Lock, lock, request)
     }
 
@@ -285,6 +290,12 @@ impl Process {
             time = time.max(holders[0].held().remaining());
         }
 
+        if self.wants_long_step(5) {
+            return Box::pin(self.work_in_long_step(holders)).await;
+        }
+        if self.world.sometimes(Feature::CleanUps, 2) {
+            return Box::pin(self.work_with_clean_up(&holders[0], time)).await;
+        }
         if self.world.sometimes(Feature::StatedSteps, 2) {
             return self.work_in_stated_steps(holders, time).await;
         }
@@ -302,7 +313,7 @@ impl Process {
             _ => {}
         }
         for holder in holders {
-            self.sometimes_give_back(holder).await;
+            self.end_job(holder).await;
         }
     }
 

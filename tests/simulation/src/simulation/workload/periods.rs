@@ -1,6 +1,8 @@
-//! Draws, gives back, resets and queries periods.
+//! Draws, records, gives back, resets and queries periods.
 
 use std::time::Duration;
+
+use redlock::PeriodError;
 
 use super::{Feature, Holder, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
@@ -15,30 +17,50 @@ impl Process {
             .all(|target| !target.is_shared() && matches!(target.kind, Kind::Lock | Kind::Grouped));
         let once_per = (is_exclusive && self.world.sometimes(Feature::OncePer, 2))
             .then(|| Duration::from_millis(self.world.dice().one_of(&[200, 700, 700, 2_000, 86_400_000])));
-        Request { once_per, ..request }
+        let retries_failed =
+            once_per.is_some() && self.world.setting.has(Feature::RetryFailed) && self.world.below(4) > 0;
+        Request { once_per, retries_failed, ..request }
     }
 
-    /// Lets some jobs fail. After a loss they are slow, so that a later holder may have started.
-    pub(super) async fn sometimes_give_back(&self, holder: &Holder) {
+    /// Lets some jobs succeed, and some fail. A few give back the period of their own success.
+    pub(super) async fn end_job(&self, holder: &Holder) {
         let world = &self.world;
-        let has_period = {
+        let request = {
             let scene = &world.ledger.now().scene;
-            scene.request_of(&scene.holds[holder.hold]).once_per.is_some()
+            scene.request_of(&scene.holds[holder.hold]).clone()
         };
-        if !has_period || world.dice().coin() {
+
+        if request.retries_failed && world.below(4) > 0 {
+            self.delay_after_loss(holder).await;
+            self.change_period(Action::MarkSucceeded(holder.hold), holder.held().mark_succeeded()).await;
+            if world.dice().coin() {
+                return;
+            }
+        }
+
+        if request.once_per.is_none() || world.dice().coin() {
             return;
         }
-        if !holder.held().is_valid() {
-            self.rest(world.millis(1_500)).await;
-        }
+        self.delay_after_loss(holder).await;
         self.give_back_period(holder).await;
     }
 
+    /// Makes a job slow after a loss, so that a later holder may have started.
+    async fn delay_after_loss(&self, holder: &Holder) {
+        if !holder.held().is_valid() {
+            self.rest(self.world.millis(1_500)).await;
+        }
+    }
+
     pub(crate) async fn give_back_period(&self, holder: &Holder) {
+        self.change_period(Action::GiveBack(holder.hold), holder.held().give_back_period()).await;
+    }
+
+    async fn change_period(&self, action: Action, change: impl Future<Output = Result<(), PeriodError>>) {
         let world = &self.world;
-        let caller = self.begin(Action::GiveBack(holder.hold));
+        let caller = self.begin(action);
         let is_running = || world.ledger.now().scene.processes[self.id].phase == Phase::Running;
-        match caller.drive(Box::pin(holder.held().give_back_period())).await {
+        match caller.drive(Box::pin(change)).await {
             Some(Ok(())) => caller.end(&CallResult::Ok),
             Some(Err(error)) if is_running() => caller.end(&CallResult::Unavailable(error.to_string())),
             Some(Err(_)) => caller.end(&CallResult::Closed),

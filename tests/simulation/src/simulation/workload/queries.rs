@@ -130,12 +130,20 @@ impl Process {
             world.confine_revocations(self.client);
         }
         let key = self.draw_key();
-        self.query(Action::Revoke(key.clone()), self.locks.revoke(key.clone()), |revoked| match revoked {
+        let is_forced = world.setting.has(Feature::ForceRevoke) && world.below(4) > 0;
+
+        let caller = self.begin(Action::Revoke(key.clone()));
+        world.ledger.now().scene.calls[caller.number()].is_forced = is_forced;
+        let revocation = async {
+            if is_forced { self.locks.force_revoke(&key).await } else { self.locks.revoke(&key).await }
+        };
+        let Some(revoked) = caller.drive(Box::pin(revocation)).await else { return };
+
+        caller.end(&match revoked {
             Ok(Some(_)) => CallResult::Claims(vec![Claim::Ended(key)]),
             Ok(None) => CallResult::Claims(vec![Claim::NotHeld(key)]),
             Err(error) => unavailable(error),
-        })
-        .await;
+        });
     }
 
     /// Asks who leads, and then follows the changes for a while.

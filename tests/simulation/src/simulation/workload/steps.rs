@@ -1,4 +1,5 @@
-//! Work that calls `step`. Its steps end, overrun, are abandoned, and outlive their guards.
+//! Work that calls `step` or `long_step`. Its steps end, overrun, are abandoned, and outlive their
+//! guards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use redlock::StepError;
 
 use super::Process;
 use super::caller::Holder;
-use super::features::Operation;
+use super::features::{Feature, Operation};
 use crate::simulation::event::Event;
 use crate::simulation::faults::Trouble;
 use crate::simulation::ledger::Ledger;
@@ -76,9 +77,38 @@ impl Process {
         }
     }
 
-    /// Begins a step that will outlive its guards, as one in a spawned thread does.
-    pub(super) fn begin_spawned_steps(&self, holders: &[Holder]) -> Option<Vec<Step>> {
-        let steps = self.begin_steps(holders).ok()?;
+    /// True once in `one_in` times if the run has long steps. They end with the faults.
+    pub(super) fn wants_long_step(&self, one_in: u64) -> bool {
+        self.world.sometimes(Feature::LongSteps, one_in) && !self.world.is_calm()
+    }
+
+    /// Takes one long step, unless it is refused.
+    pub(super) async fn work_in_long_step(&self, holders: &[Holder]) {
+        let Ok(steps) = self.begin_long_steps(holders).await else { return };
+
+        let outage = self.draw_outage(steps[0].longest);
+        let work = self.during_outage(outage, self.run_step(&steps));
+        let is_done = if self.world.setting.does(Operation::Shutdown) && self.world.below(4) == 0 {
+            join(work, self.shut_down(Duration::from_millis(20))).await.0
+        } else {
+            work.await
+        };
+
+        if is_done {
+            steps.into_iter().for_each(Step::done);
+        }
+    }
+
+    /// Sometimes begins a step that will outlive its guards, as one in a spawned thread does.
+    pub(super) async fn begin_spawned_steps(&self, holders: &[Holder]) -> Option<Vec<Step>> {
+        let steps = if self.wants_long_step(12) {
+            self.begin_long_steps(holders).await.ok()?
+        } else if self.world.sometimes(Feature::StatedSteps, 4) {
+            self.begin_steps(holders).ok()?
+        } else {
+            return None;
+        };
+
         for holder in holders {
             self.world.ledger.tell(&Event::TookToken { hold: holder.number() });
         }
@@ -93,9 +123,7 @@ impl Process {
             self.world.ledger.violate("steps", format!("client {} may go on without a guard", self.client));
         }
 
-        let operations = &self.world.setting.operations;
-        let may_shut_down = operations.iter().any(|(_, operation)| *operation == Operation::Shutdown);
-        if !is_done && may_shut_down {
+        if !is_done && self.world.setting.does(Operation::Shutdown) {
             return self.abandon_in_shutdown(holders, steps).await;
         }
 
@@ -120,19 +148,27 @@ impl Process {
         let ttl = holders[0].held().ttl().get();
         let longest = (ttl / self.world.dice().one_of(&[2, 3, 10])).min(MAX_STEP);
 
+        let begin = |holder: &Holder| Ok(self.report(holder, holder.held().step(longest)?, longest, false));
+        holders.iter().map(begin).collect()
+    }
+
+    /// Begins one long step on each of the locks. Most outlast every validity.
+    async fn begin_long_steps(&self, holders: &[Holder]) -> Result<Vec<Step>, StepError> {
+        let longest = self.world.setting.longest_step() / self.world.dice().one_of(&[1, 2, 2, 10]);
+
         let mut steps = Vec::new();
         for holder in holders {
-            let hold = holder.number();
-            let term = self.world.ledger.now().scene.holds[hold].term.clone();
-            let step = match term {
-                Some(term) => term.step(longest)?,
-                None => holder.held().step(longest)?,
-            };
-
-            self.world.ledger.tell(&Event::StepBegan { hold, longest });
-            steps.push(Step { ledger: Arc::clone(&self.world.ledger), hold, longest, step: Some(step) });
+            self.world.ledger.tell(&Event::LongStepAsked { hold: holder.number() });
+            let step = holder.held().long_step(longest).await?;
+            steps.push(self.report(holder, step, longest, true));
         }
         Ok(steps)
+    }
+
+    fn report(&self, holder: &Holder, step: redlock::Step, longest: Duration, is_long: bool) -> Step {
+        let hold = holder.number();
+        self.world.ledger.tell(&Event::StepBegan { hold, longest, is_long });
+        Step { ledger: Arc::clone(&self.world.ledger), hold, longest, step: Some(step) }
     }
 
     /// Does the work of a step. Returns false if it gives up, with a request that may land later.

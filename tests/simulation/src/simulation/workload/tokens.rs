@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use futures::future::{join, select};
 use futures::{FutureExt as _, StreamExt as _};
-use redlock::testing::held_of;
 use redlock::{CampaignError, Election, Term, Working};
 
 use super::caller::{Caller, Holder};
@@ -23,7 +22,7 @@ impl Process {
             self.world.ledger.violate("work tokens", format!("{:?} issues {token:?}", holder.held()));
         }
 
-        self.check_stop_request(holder, !holder.held().is_valid());
+        self.check_stop_request(holder, !holder.held().is_valid() || holder.is_at_risk());
 
         if token.is_some() {
             self.world.ledger.tell(&Event::TookToken { hold: holder.number() });
@@ -34,7 +33,7 @@ impl Process {
     /// Checks both forms of the request to stop.
     pub(super) fn check_stop_request(&self, holder: &Holder, is_expected: bool) {
         let held = holder.held();
-        let seen = [held.is_stop_requested(), held.stop_requested().now_or_never().is_some()];
+        let seen = [holder.stop_requested().now_or_never().is_some(), held.is_stop_requested()];
         if seen != [is_expected; 2] {
             self.world.ledger.violate("work tokens", format!("{held:?} requests a stop: {seen:?}"));
         }
@@ -43,11 +42,10 @@ impl Process {
     /// Runs a leader's loop until it must stop. Its last step outlasts the default grace and the
     /// validity.
     async fn loop_until_stopped(&self, holder: &Holder) {
-        let held = holder.held();
-        held.stop_requested().await;
+        holder.stop_requested().await;
         self.check_stop_request(holder, true);
 
-        self.rest(held.ttl().get()).await;
+        self.rest(holder.held().ttl().get()).await;
     }
 
     /// Takes a token of each lock, if all are valid.
@@ -58,7 +56,9 @@ impl Process {
     /// Works under tokens alone. No loss stops it.
     pub(super) async fn work_with_tokens(&self, holders: Vec<Holder>, tokens: Vec<Working>) {
         let time = self.draw_hold_time();
-        if self.world.sometimes(Feature::StatedSteps, 2) {
+        if self.wants_long_step(3) {
+            Box::pin(self.work_in_long_step(&holders)).await;
+        } else if self.world.sometimes(Feature::StatedSteps, 2) {
             self.work_in_stated_steps(&holders, time).await;
         } else if self.world.sometimes(Feature::Steps, 2) {
             self.work_in_steps(&holders, time).await;
@@ -77,11 +77,10 @@ impl Process {
         caller: &Caller<'_>,
         target: &Target,
         election: &Election,
-        reserve: Duration,
     ) -> Result<(), CampaignError> {
         let (threads, mut spawned) = mpsc::unbounded();
         let work = move |term: Term| {
-            let holder = caller.got(target, 0, held_of(&term), Some(term));
+            let holder = caller.got(target, 0, redlock::Held::clone(&term), Some(term));
             let hold = holder.number();
             let token = self.token_of(&holder);
             let (running, ended) = futures::channel::oneshot::channel::<()>();
@@ -89,7 +88,7 @@ impl Process {
                 threads.unbounded_send((holder, token, running)).expect("the threads outlast the election");
             }
 
-            self.cancellable(caller, hold, reserve, async move {
+            self.cancellable(hold, async move {
                 match self.world.below(4) {
                     0 => Ok(()),
                     1 => {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use redlock::testing::held_of;
 use redlock::{Instant, LockName, Observation};
 
 use super::Process;
@@ -35,7 +34,7 @@ impl Process {
         let election = self.locks.election(&target.name).priority(request.priority).ttl(request.ttl);
 
         let mut leadership = Box::pin(election.wait_at_most(request.wait).campaign()).await.ok()?;
-        let holder = caller.got(target, 0, held_of(&leadership), Some(leadership.term()));
+        let holder = caller.got(target, 0, redlock::Held::clone(&leadership), Some(leadership.term()));
         caller.end(&CallResult::Ok);
         let granted_at = self.world.sim.now();
         work.await;

@@ -1,11 +1,13 @@
 //! Work that runs in steps, has a destructor, and can be cut short.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::Process;
-use super::caller::{Caller, Holder};
+use super::caller::Holder;
 use crate::simulation::event::Event;
 use crate::simulation::ledger::Ledger;
 
@@ -28,23 +30,10 @@ impl Process {
         }
     }
 
-    /// Wraps the work of a hold, and reports it if the library cuts it short. A leader's work must
-    /// end once only `reserve` is left of its validity.
-    pub(super) fn cancellable<F: Future>(
-        &self,
-        caller: &Caller<'_>,
-        hold: usize,
-        reserve: Duration,
-        work: F,
-    ) -> impl Future<Output = F::Output> + use<F> {
+    /// Wraps the work of a hold, and reports how the library treats it.
+    pub(super) fn cancellable<F: Future>(&self, hold: usize, work: F) -> Cancellable<F> {
         let ledger = Arc::clone(&self.world.ledger);
-        let mut progress = Progress { ledger, call: caller.number(), hold, reserve, has_returned: false };
-
-        async move {
-            let output = work.await;
-            progress.finish();
-            output
-        }
+        Cancellable { ledger, hold, has_returned: false, work: Box::pin(work) }
     }
 }
 
@@ -58,32 +47,40 @@ pub(super) fn owning<R, F: Future>(resource: R, work: F) -> impl Future<Output =
     })
 }
 
-struct Progress {
+/// Work that the library polls. It reports its end while its steps and its holder still exist.
+pub(super) struct Cancellable<F> {
     ledger: Arc<Ledger>,
-    call: usize,
     hold: usize,
-    reserve: Duration,
     has_returned: bool,
+    work: Pin<Box<F>>,
 }
 
-impl Progress {
-    fn finish(&mut self) {
-        self.has_returned = true;
+impl<F: Future> Future for Cancellable<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        self.ledger.tell(&Event::Polled { hold: self.hold });
+        let poll = self.work.as_mut().poll(context);
+        self.has_returned = poll.is_ready();
+        poll
     }
 }
 
-impl Drop for Progress {
+impl<F> Drop for Cancellable<F> {
     fn drop(&mut self) {
         let mut state = self.ledger.now();
-        let hold = &state.scene.holds[self.hold];
+        state.tell(&Event::WorkEnds { hold: self.hold });
 
-        let is_callers_choice = state.scene.calls[self.call].is_dropped || state.scene.crashed[hold.client];
+        let hold = &state.scene.holds[self.hold];
+        let is_callers_choice = state.scene.calls[hold.call].is_dropped || state.scene.crashed[hold.client];
         if self.has_returned || is_callers_choice {
             return;
         }
 
         // Otherwise the work has only used up its grace after a request to stop.
-        if hold.held.remaining() <= self.reserve || hold.is_stalled() {
+        let is_cut_short = hold.held.remaining() <= state.scene.reserve_of(hold) || hold.is_stalled();
+        state.tell(&Event::Cancelled { hold: self.hold });
+        if is_cut_short {
             state.tell(&Event::CutShort { hold: self.hold });
         }
     }

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, join, select};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{
-    AcquireError, CampaignError, Election, ExtendError, Health, LeadershipState, LostReason, ProclaimError,
+    AcquireError, CampaignError, Election, ExtendError, Health, LockState, LostReason, ProclaimError,
     ReleaseError, StopReason,
 };
 
@@ -58,15 +58,15 @@ fn leader_with_hung_nodes_is_stopped_in_time() {
     let process = world.process();
     let leadership = world.campaign(&process);
     process.links.iter().take(3).for_each(|link| link.hang());
-    let suspect = world.sim.block_on(leadership.state_changed_from(LeadershipState::Leading));
-    assert!(matches!(suspect, LeadershipState::Suspect { .. }), "{suspect:?}");
+    let suspect = world.sim.block_on(leadership.state_changed_from(LockState::Held));
+    assert!(matches!(suspect, LockState::Suspect { .. }), "{suspect:?}");
     assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::AtRisk);
     let left = leadership.remaining();
     assert!(left <= TTL / 4 && left > TTL / 5, "{left:?}");
     assert!(process.election.health().is_ok(), "the nodes are no fault of this process");
     process.links.iter().take(3).for_each(|link| link.resume());
-    world.sim.block_on(leadership.verify()).unwrap();
-    assert_eq!(leadership.state(), LeadershipState::Leading);
+    world.sim.block_on(leadership.extend()).unwrap();
+    assert_eq!(leadership.state(), LockState::Held);
 }
 
 #[test]
@@ -78,8 +78,8 @@ fn lost_term_cannot_be_resigned() {
     process.cut_off();
     assert_eq!(world.sim.block_on(term.lost()), Some(LostReason::Expired));
     assert!(world.sim.now() <= term.valid_until() && term.remaining().is_zero());
-    assert_eq!(term.state(), LeadershipState::Lost(LostReason::Expired));
-    assert!(matches!(world.sim.block_on(term.verify()), Err(ExtendError::Lost(_))));
+    assert_eq!(term.state(), LockState::Lost(LostReason::Expired));
+    assert!(matches!(world.sim.block_on(term.extend()), Err(ExtendError::Lost(_))));
     for _ in 0..2 {
         let refused = world.sim.block_on(leadership.resign()).unwrap_err();
         assert!(matches!(refused, ReleaseError::NotHeld { .. }), "{refused}");
@@ -95,7 +95,7 @@ fn unconfirmed_resignation_can_be_retried() {
     process.cut_off();
     let refused = world.sim.block_on(leadership.resign()).unwrap_err();
     assert!(matches!(refused, ReleaseError::Unconfirmed { .. }), "{refused}");
-    assert_eq!(leadership.state(), LeadershipState::Resigned);
+    assert_eq!(leadership.state(), LockState::Released);
     assert_eq!(process.election.health(), Health::Standby);
     process.reconnect();
     world.sim.block_on(leadership.resign()).unwrap();
@@ -128,7 +128,7 @@ fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
     let leadership = world.sim.block_on(campaign).unwrap();
     election.clone().set_eligible(false);
     assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Ineligible);
-    assert_eq!(leadership.state(), LeadershipState::Leading, "it is up to the leader to resign");
+    assert_eq!(leadership.state(), LockState::Held, "it is up to the leader to resign");
 
     election.retire();
     election.set_eligible(true);
@@ -181,7 +181,7 @@ fn overdue_leader_and_stalled_renewal_are_unhealthy() {
     // Pause all tasks of the process, including the renewal scheduler.
     process.env.pause_until(redlock::Instant::from_nanos(u64::MAX));
     world.sim.advance(leadership.remaining() - SECOND / 2);
-    assert_eq!(leadership.state(), LeadershipState::Leading);
+    assert_eq!(leadership.state(), LockState::Held);
     assert!(matches!(health(), Health::RenewalWedged { .. }) && !health().is_ok(), "{:?}", health());
     process.env.resume();
     world.sim.advance(100 * MS);

@@ -2,8 +2,8 @@
 
 use std::future::pending;
 
-use redlock::testing::was_forced_to_resign;
-use redlock::{Leadership, LeadershipState, StopReason};
+use redlock::testing::was_forced_to_end;
+use redlock::{Leadership, LockState, StopReason};
 
 use super::fixture::TTL;
 use crate::world::{SECOND, World};
@@ -11,8 +11,8 @@ use crate::world::{SECOND, World};
 /// Resigns, and returns whether that is reported as a loss.
 fn resigns_with_loss(world: &World, mut leadership: Leadership) -> bool {
     drop(world.sim.block_on(leadership.resign()));
-    assert_eq!(leadership.state(), LeadershipState::Resigned);
-    was_forced_to_resign(&leadership)
+    assert_eq!(leadership.state(), LockState::Released);
+    was_forced_to_end(&leadership)
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn work_dropped_in_an_outage_is_a_loss() {
     });
     world.within(2 * TTL, running).unwrap();
 
-    assert!(was_forced_to_resign(&terms[0]));
+    assert!(was_forced_to_end(&terms[0]));
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn recovery_prevents_the_loss_only_if_the_work_goes_on() {
         process.reconnect();
         world.sim.block_on(world.sim.sleep(time_to_stop));
 
-        assert_eq!(leadership.state(), LeadershipState::Leading);
+        assert_eq!(leadership.state(), LockState::Held);
         assert_eq!(resigns_with_loss(&world, leadership), is_loss);
     }
 }
@@ -56,7 +56,7 @@ fn resignation_after_one_failed_renewal_is_no_loss() {
     let leadership = world.campaign(&process);
 
     process.cut_off();
-    world.sim.block_on(leadership.verify()).unwrap_err();
+    world.sim.block_on(leadership.extend()).unwrap_err();
 
     assert!(!resigns_with_loss(&world, leadership));
 }
@@ -70,10 +70,10 @@ fn drop_after_a_failed_renewal_is_a_loss_unless_planned() {
         let term = leadership.term();
 
         process.cut_off();
-        world.sim.block_on(leadership.verify()).unwrap_err();
+        world.sim.block_on(leadership.extend()).unwrap_err();
         process.election.set_eligible(!is_planned);
         drop(leadership);
 
-        assert_eq!(was_forced_to_resign(&term), !is_planned);
+        assert_eq!(was_forced_to_end(&term), !is_planned);
     }
 }

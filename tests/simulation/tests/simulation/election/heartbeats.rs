@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use redlock::{ExtendError, Health, LeadershipState, LostReason, ProclaimError, StopReason, Term};
+use redlock::{ExtendError, Health, LockState, LostReason, ProclaimError, StopReason, Term};
 
 use super::fixture::{NAME, Process, TTL};
 use crate::world::{MS, SECOND, World};
@@ -41,7 +41,7 @@ fn heartbeats_keep_a_leader() {
         world.sim.advance(SECOND - MS);
         leadership.heartbeat();
     }
-    assert_eq!(leadership.state(), LeadershipState::Leading);
+    assert_eq!(leadership.state(), LockState::Held);
     assert!(process.election.health().is_ok());
 }
 
@@ -57,8 +57,8 @@ fn the_next_leader_begins_after_a_stalled_term() {
     assert!(stuck.election.why_cannot_win().unwrap().contains("no heartbeat within 1s"));
     let promised = leadership.valid_until();
     let successor = world.campaign(&next);
-    assert!(successor.since() + MS >= promised && successor.since() < promised + SECOND);
-    assert_eq!(leadership.state(), LeadershipState::Lost(LostReason::Stalled));
+    assert!(successor.acquired_at() + MS >= promised && successor.acquired_at() < promised + SECOND);
+    assert_eq!(leadership.state(), LockState::Lost(LostReason::Stalled));
     assert!(matches!(stuck.election.health(), Health::Stalled { .. }));
 }
 
@@ -72,7 +72,7 @@ fn nothing_revives_a_stalled_term() {
     while leadership.is_valid() {
         leadership.heartbeat();
         assert!(matches!(process.election.health(), Health::Stalled { .. }));
-        let (verified, proclaimed) = (leadership.verify(), leadership.proclaim("here"));
+        let (verified, proclaimed) = (leadership.extend(), leadership.proclaim("here"));
         assert!(matches!(world.sim.block_on(verified), Err(ExtendError::Lost(LostReason::Stalled))));
         assert!(matches!(world.sim.block_on(proclaimed), Err(ProclaimError::Extend(_))));
         world.sim.advance(100 * MS);
@@ -137,7 +137,7 @@ fn run_drops_stalled_work_within_its_grace_and_its_validity() {
         let process = world.process_with(|builder| builder, |e| e.heartbeat_timeout(SECOND).grace(grace));
         let terms = run(&world, &process, |_| pending());
         world.sim.advance(limit);
-        assert_eq!(terms.lock().unwrap()[0].state(), LeadershipState::Resigned);
+        assert_eq!(terms.lock().unwrap()[0].state(), LockState::Released);
     }
 }
 
@@ -200,7 +200,7 @@ fn campaign_that_hangs_at_any_step_yields_the_lock() {
                 world.sim.advance(SECOND / 2);
                 leadership.heartbeat();
             }
-            assert_eq!(leadership.state(), LeadershipState::Leading, "after {polls} polls");
+            assert_eq!(leadership.state(), LockState::Held, "after {polls} polls");
         }
         assert!(hangs_with_the_lock > 0, "no hang came after the renewal had begun");
     }

@@ -129,6 +129,32 @@ fn proclaimed_value_never_reverts() {
 }
 
 #[test]
+fn description_of_a_term_keeps_the_leaders_record() {
+    let world = World::new(3);
+    let (one, other) = (world.process(), world.process());
+    let leadership = world.campaign(&one);
+    world.sim.block_on(leadership.proclaim("http://one")).unwrap();
+
+    // Work that knows nothing of elections gets only this view.
+    let held = redlock::Held::clone(&leadership);
+    world.sim.block_on(held.describe("importing")).unwrap();
+
+    // The renewals store the same record.
+    for pause in [Duration::ZERO, 2 * TTL] {
+        world.sim.advance(pause);
+        let leader = world.sim.block_on(other.election.leader()).unwrap().unwrap();
+        assert_eq!((&leader.candidate, leader.epoch), (one.election.candidate(), leadership.epoch()));
+        assert_eq!(leader.value, "http://one");
+        assert!(leader.holder.text.contains(" for importing: "), "{leader:?}");
+    }
+
+    world.sim.block_on(leadership.proclaim("http://two")).unwrap();
+    let leader = world.sim.block_on(other.election.leader()).unwrap().unwrap();
+    assert_eq!(leader.value, "http://two");
+    assert!(leader.holder.text.contains(" for importing: "), "{leader:?}");
+}
+
+#[test]
 fn a_leader_whose_announcement_was_lost_is_reported_as_unknown() {
     let world = World::new(5);
     let (one, other) = (world.process(), world.process());

@@ -208,7 +208,7 @@ async fn fail(process: Process, term: Term, failure: Failure) -> WorkResult {
         Failure::ErrorInStep => drop(term.step(TTL / 2).unwrap()),
         Failure::ErrorInOutage => {
             process.links.iter().for_each(|link| link.set_for(Op::Extend, Fault::refuse()));
-            assert!(term.verify().await.is_err());
+            assert!(term.extend().await.is_err());
             process.links.iter().for_each(|link| link.set_for(Op::Extend, Fault::none()));
         }
         Failure::Stall => pending().await,

@@ -90,7 +90,7 @@ fn error_counts_as_a_failure_only_if_the_refusal_has_cleared() {
                 let refusal = term.step(TTL / 2).unwrap_err();
                 process.reconnect();
                 if has_cleared {
-                    term.verify().await.unwrap();
+                    term.extend().await.unwrap();
                 }
                 Err(refusal)
             }
@@ -125,7 +125,9 @@ fn abandoned_step_is_neither_a_stall_nor_an_overrun() {
             world.sim.advance(TTL - 300 * MS);
         }
         process.election.retire();
-        world.sim.advance(20 * MS);
+
+        // The grace begins once the step is overdue. In the outage, it has been so for long.
+        world.sim.advance(if is_outage { 20 * MS } else { LONGEST - 80 * MS });
         assert_eq!(world.holders(NAME), 3);
 
         let locks = process.locks.clone();

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use futures::FutureExt as _;
 use redlock::env::Env as _;
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{Election, Health, Instant, LeadershipState, LostReason, StopReason};
+use redlock::{Election, Health, Instant, LockState, LostReason, StopReason};
 
 use super::fixture::{NAME, Process, TTL};
 use crate::world::{MS, SECOND, World};
@@ -109,7 +109,7 @@ fn slow_release_is_not_an_overrun() {
     (0..3).for_each(|node| world.occupy_name(node, NAME, TTL));
     world.sim.advance(TTL);
 
-    assert_eq!(term.state(), LeadershipState::Lost(LostReason::Superseded));
+    assert_eq!(term.state(), LockState::Lost(LostReason::Superseded));
     assert!(overruns.try_recv().is_err());
 }
 
@@ -133,6 +133,6 @@ fn revoked_leader_overruns_only_after_its_validity() {
     let leadership = world.campaign(&process);
 
     world.within(2 * TTL, world.process().locks.revoke(NAME)).unwrap();
-    assert_eq!(leadership.state(), LeadershipState::Lost(LostReason::Revoked));
+    assert_eq!(leadership.state(), LockState::Lost(LostReason::Revoked));
     assert_eq!(overruns.try_recv(), Ok(leadership.valid_until()));
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use futures::FutureExt as _;
 use futures::future::join;
 use redlock::env::Env as _;
-use redlock::{Election, ExtendError, Health, LeadershipState, LostReason, StopReason, Term, Working};
+use redlock::{Election, ExtendError, Health, LockState, LostReason, StopReason, Term, Working};
 
 use super::fixture::{NAME, Process, TTL};
 use crate::world::{MS, SECOND, World};
@@ -86,7 +86,7 @@ fn term_is_left_to_expire_after_the_grace() {
     world.sim.advance(SECOND + 10 * MS);
     let end = term.valid_until();
     assert!(term.working().is_none());
-    assert!(matches!(world.within(MS, term.verify()), Err(ExtendError::Lost(LostReason::Stalled))));
+    assert!(matches!(world.within(MS, term.extend()), Err(ExtendError::Lost(LostReason::Stalled))));
 
     let _next = world.campaign(&world.process());
     assert!((end + TTL / 100..end + SECOND).contains(&world.sim.now()));
@@ -104,7 +104,7 @@ fn token_that_ends_within_the_validity_resigns() {
     drop(token);
     world.sim.advance(10 * MS);
 
-    assert_eq!(term.state(), LeadershipState::Resigned);
+    assert_eq!(term.state(), LockState::Released);
     assert_eq!(world.holders(NAME), 0);
 }
 
@@ -168,10 +168,10 @@ fn default_grace_cancels_the_future_but_does_not_limit_its_token() {
 
         step_down(&leader.process.election);
         world.sim.advance(5 * TTL);
-        world.within(SECOND, term.verify()).unwrap();
+        world.within(SECOND, term.extend()).unwrap();
 
         drop(token);
-        assert_eq!(term.state(), LeadershipState::Resigned);
+        assert_eq!(term.state(), LockState::Released);
     }
 }
 
@@ -206,7 +206,7 @@ fn shutdown_keeps_a_leader_with_a_token_valid_and_healthy() {
 
     let (report, ()) = world.sim.block_on(join(leader.process.locks.shutdown(6 * TTL), job));
     assert_eq!((report.open_guards, report.unprotected_work), (0, 0));
-    assert_eq!(term.state(), LeadershipState::Resigned);
+    assert_eq!(term.state(), LockState::Released);
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn timeout_of_a_shutdown_ends_the_renewal_and_is_reported() {
     let report = world.sim.block_on(leader.process.locks.shutdown(3 * TTL));
     assert_eq!((report.open_guards, report.unprotected_work), (1, 1));
     assert!(matches!(leader.process.election.health(), Health::Stalled { .. }));
-    assert!(matches!(world.within(MS, term.verify()), Err(ExtendError::Lost(LostReason::Stalled))));
+    assert!(matches!(world.within(MS, term.extend()), Err(ExtendError::Lost(LostReason::Stalled))));
     assert!(world.within(TTL, term.lost()).is_some());
 }
 

@@ -1,14 +1,19 @@
 //! Every kind of holder behind one interface.
 
 use std::future::pending;
+use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{AbortHandle, BoxFuture, Either, abortable};
-use redlock::testing::held_of;
-use redlock::{Election, Held, Leadership, LockGuard, Permit, Step, StepError, blocking};
+use futures::future::{AbortHandle, BoxFuture, abortable};
+use redlock::backend::memory::MemoryNode;
+use redlock::{
+    Election, Held, Instant, Leadership, Lock, LockGroups, LockGuard, Locks, Permit, Step, StepError, Term,
+    blocking,
+};
 
 use super::work::{Outcome, Probe, Work};
 use super::{NAME, TTL};
@@ -24,13 +29,18 @@ pub(super) enum Kind {
     ReaderRun,
     Campaign,
     KeepRunning,
+    ElectionRun,
+    /// A lock that needs two groups of nodes. Faults and rivals come to only one of them.
+    GroupedGuard,
+    GroupedRun,
     BlockingGuard,
     BlockingPermit,
+    BlockingReader,
     BlockingCampaign,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Guard,
         Self::Run,
         Self::Permit,
@@ -39,18 +49,37 @@ impl Kind {
         Self::ReaderRun,
         Self::Campaign,
         Self::KeepRunning,
+        Self::ElectionRun,
+        Self::GroupedGuard,
+        Self::GroupedRun,
         Self::BlockingGuard,
         Self::BlockingPermit,
+        Self::BlockingReader,
         Self::BlockingCampaign,
     ];
 
     pub(super) fn is_leader(self) -> bool {
-        matches!(self, Self::Campaign | Self::KeepRunning | Self::BlockingCampaign)
+        matches!(self, Self::Campaign | Self::KeepRunning | Self::ElectionRun | Self::BlockingCampaign)
     }
 
     /// Whether the library polls the work, and so can cut it short.
     pub(super) fn can_cancel(self) -> bool {
-        matches!(self, Self::Run | Self::PermitRun | Self::ReaderRun | Self::KeepRunning)
+        matches!(
+            self,
+            Self::Run
+                | Self::PermitRun
+                | Self::ReaderRun
+                | Self::KeepRunning
+                | Self::ElectionRun
+                | Self::GroupedRun
+        )
+    }
+
+    fn is_blocking(self) -> bool {
+        matches!(
+            self,
+            Self::BlockingGuard | Self::BlockingPermit | Self::BlockingReader | Self::BlockingCampaign
+        )
     }
 }
 
@@ -59,7 +88,23 @@ pub(super) struct Options {
     pub(super) delay: Duration,
     pub(super) renew_limit: Duration,
     pub(super) heartbeat_timeout: Option<Duration>,
+    pub(super) stop_margin: Option<Duration>,
+    /// Whether the nodes get a quarantine after a loss of data.
+    pub(super) has_restart_guard: bool,
 }
+
+pub(super) const PLAIN: Options = Options {
+    delay: Duration::ZERO,
+    renew_limit: Duration::MAX,
+    heartbeat_timeout: None,
+    stop_margin: None,
+    has_restart_guard: false,
+};
+
+/// The default of `keep_running`. `Election::run` has none, so it is given the same.
+pub(super) const GRACE: Duration = SECOND;
+/// Work that was asked to stop during a step has this long to return the step's result.
+pub(super) const TIME_FOR_RESULT: Duration = Duration::from_millis(100);
 
 /// The value that a caller keeps while it works.
 enum Guard {
@@ -76,10 +121,10 @@ impl Guard {
         match self {
             Self::Lock(guard) => guard.held(),
             Self::Permit(permit) => permit.held(),
-            Self::Leadership(leadership) => held_of(leadership),
+            Self::Leadership(leadership) => Held::clone(leadership),
             Self::BlockingLock(guard) => guard.held(),
             Self::BlockingPermit(permit) => permit.held(),
-            Self::BlockingLeadership(leadership) => held_of(leadership),
+            Self::BlockingLeadership(leadership) => Held::clone(leadership),
         }
     }
 
@@ -151,10 +196,12 @@ impl<'a> Holder<'a> {
     pub(super) fn start(world: &'a World, client: &'a Client, kind: Kind, options: Options) -> Self {
         let election = client.locks.election(NAME).ttl(TTL).takeover_delay(options.delay);
         let election = options.heartbeat_timeout.into_iter().fold(election, Election::heartbeat_timeout);
+        let election = options.stop_margin.into_iter().fold(election, Election::stop_margin);
+        let election = if kind == Kind::ElectionRun { election.grace(GRACE) } else { election };
         let work = Probe::new(world.sim.env(), client.links.clone());
 
         let control = if kind.can_cancel() {
-            let (task, handle) = abortable(run(client, &election, kind, options, work.clone()));
+            let (task, handle) = abortable(run(world, client, &election, kind, options, work.clone()));
             drop(client.env.run(AssertUnwindSafe(task).catch_unwind()));
             world.sim.advance(MS);
             Control::Library(handle)
@@ -167,23 +214,36 @@ impl<'a> Holder<'a> {
         Self { world, client, kind, held, election, work, control: Some(control) }
     }
 
-    /// Whether a caller that checks between its steps has been told to stop.
-    pub(super) fn must_stop(&self) -> bool {
-        match &self.control {
-            Some(Control::Caller(_, Guard::Leadership(leadership))) => {
-                leadership.stop_requested().now_or_never().is_some()
-            }
-            Some(Control::Caller(_, Guard::BlockingLeadership(leadership))) => leadership.is_stop_requested(),
-            _ => self.held.is_stop_requested(),
-        }
-    }
-
     /// Takes a step as a holder of this kind would.
     pub(super) fn step(&self, longest: Duration) -> Result<Step, StepError> {
         match &self.control {
             Some(Control::Caller(_, guard)) => guard.step(longest),
             _ => self.held.step(longest),
         }
+    }
+
+    /// The same for a long step.
+    pub(super) fn long_step(&self, longest: Duration) -> Result<Step, StepError> {
+        let held = &self.held;
+        if self.kind.is_blocking() {
+            return block(self.world, || held.long_step_blocking(longest));
+        }
+
+        self.world.within(SECOND, held.long_step(longest))
+    }
+
+    /// Lets time pass until `at`, and checks that the library cancels the work exactly then. A
+    /// caller with a guard is never cancelled, and finishes instead. Returns `at`.
+    pub(super) fn stop_at(&mut self, at: Instant) -> Instant {
+        self.world.sim.advance(at.saturating_since(self.world.sim.now()));
+        if !self.kind.can_cancel() {
+            self.finish();
+        }
+
+        // The tasks that are due at one instant run in any order.
+        self.world.sim.advance(Duration::from_nanos(1));
+        assert_eq!(self.work.dropped_at(), Ok(at));
+        at
     }
 
     pub(super) fn finish(&mut self) {
@@ -228,9 +288,21 @@ impl<'a> Holder<'a> {
 }
 
 macro_rules! with_options {
-    ($lock:expr, $options:expr) => {
-        $lock.ttl(TTL).takeover_delay($options.delay).renew_at_most($options.renew_limit)
-    };
+    ($lock:expr, $options:expr) => {{
+        let lock = $lock.ttl(TTL).takeover_delay($options.delay).renew_at_most($options.renew_limit);
+        $options.stop_margin.into_iter().fold(lock, |lock, margin| lock.stop_margin(margin))
+    }};
+}
+
+/// The lock during a change from a group on other nodes to the client's own.
+fn grouped_lock(world: &World, client: &Client, options: Options) -> Lock {
+    let node = client.env.reach(MemoryNode::new("old-node", world.sim.env()));
+    let old =
+        world.within(SECOND, Locks::builder().env(Arc::clone(&client.env) as _).node(node).build()).unwrap();
+
+    let [old, new] =
+        [("old", old), ("new", client.locks.clone())].map(|group| LockGroups::new([group]).unwrap());
+    with_options!(LockGroups::changing(&old, &new).unwrap().lock(NAME), options)
 }
 
 fn acquire(world: &World, client: &Client, election: &Election, kind: Kind, options: Options) -> Guard {
@@ -246,15 +318,22 @@ fn acquire(world: &World, client: &Client, election: &Election, kind: Kind, opti
         Kind::Permit => Guard::Permit(world.within(SECOND, semaphore.acquire()).unwrap()),
         Kind::Campaign => Guard::Leadership(world.within(SECOND, election.campaign()).unwrap()),
         Kind::BlockingGuard => Guard::BlockingLock(block(world, || blocking_lock.acquire()).unwrap()),
+        Kind::BlockingReader => {
+            Guard::BlockingLock(block(world, || blocking_lock.shared().acquire()).unwrap())
+        }
+        Kind::GroupedGuard => {
+            Guard::Lock(world.within(SECOND, grouped_lock(world, client, options).acquire()).unwrap())
+        }
         Kind::BlockingPermit => Guard::BlockingPermit(block(world, || blocking_semaphore.acquire()).unwrap()),
         Kind::BlockingCampaign => {
             Guard::BlockingLeadership(block(world, || blocking_election.campaign()).unwrap())
         }
-        Kind::Run | Kind::PermitRun | Kind::ReaderRun | Kind::KeepRunning => panic!("{kind:?} has no guard"),
+        _ => panic!("{kind:?} has no guard"),
     }
 }
 
 fn run(
+    world: &World,
     client: &Client,
     election: &Election,
     kind: Kind,
@@ -268,15 +347,24 @@ fn run(
         Kind::Run => lock.run(move |held| work.begin(held)).map(drop).boxed(),
         Kind::ReaderRun => lock.shared().run(move |held| work.begin(held)).map(drop).boxed(),
         Kind::PermitRun => semaphore.run(move |held, _| work.begin(held)).map(drop).boxed(),
-        _ => {
-            // Only the first term is observed.
-            let mut work = Some(work);
-            let leading = election.keep_running(move |term| match work.take() {
-                Some(work) => Either::Left(work.begin(held_of(&term))),
-                None => Either::Right(pending()),
-            });
-            leading.map(drop).boxed()
+        Kind::GroupedRun => {
+            grouped_lock(world, client, options).run(move |held| work.begin(held)).map(drop).boxed()
         }
+        Kind::KeepRunning => election.keep_running(in_first_term(work)).map(drop).boxed(),
+        Kind::ElectionRun => {
+            let mut work = in_first_term(work);
+            election.run(move |term| work(term).map(|_| ControlFlow::<()>::Continue(()))).map(drop).boxed()
+        }
+        _ => panic!("{kind:?} has a guard"),
+    }
+}
+
+/// Only the first term is observed. Later ones never end.
+fn in_first_term(work: Probe) -> impl FnMut(Term) -> BoxFuture<'static, Result<(), String>> {
+    let mut work = Some(work);
+    move |term| match work.take() {
+        Some(work) => work.begin(Held::clone(&term)).boxed(),
+        None => pending().boxed(),
     }
 }
 

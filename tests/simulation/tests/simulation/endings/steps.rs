@@ -2,38 +2,17 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{Instant, LockState, LostReason, StepError};
 
-use super::holders::{self, Holder, Kind, Options};
-use super::{NAME, TTL};
+use super::holders::{Holder, Kind, PLAIN};
+use super::{NAME, TTL, check_rival_of};
 use crate::world::{MS, SECOND, World};
 
 const LONGEST: Duration = Duration::from_secs(4);
-const PLAIN: Options = Options { delay: Duration::ZERO, renew_limit: Duration::MAX, heartbeat_timeout: None };
 
-/// Plays a script with each kind of holder, while a rival waits. The script returns the time at
-/// which the rival is due.
 fn check_rival(tolerance: Duration, script: impl Fn(&World, &mut Holder<'_>) -> Instant) {
-    for kind in Kind::ALL {
-        let world = World::new(3);
-        let [client, other] = [(); 2].map(|()| world.client());
-        let mut holder = Holder::start(&world, &client, kind, PLAIN);
-
-        let clock = world.sim.env();
-        let rival = other.env.run(holders::rival(&other, kind).map(move |guard| (clock.now(), guard)));
-        world.sim.advance(SECOND);
-
-        let due = script(&world, &mut holder);
-        let (started, _guard) = world.within(2 * TTL, rival).unwrap();
-        assert!(started >= due, "{kind:?}: the rival starts {:?} early", due.saturating_since(started));
-        assert!(
-            started <= due + tolerance,
-            "{kind:?}: the rival starts {:?} late",
-            started.saturating_since(due)
-        );
-    }
+    check_rival_of(|_| true, PLAIN, tolerance, script);
 }
 
 #[test]

@@ -184,7 +184,7 @@ fn every_end_of_the_guard_wakes_its_work() {
             assert!(!held.is_stop_requested());
 
             end(&world, guard);
-            assert_eq!(stop.next().now_or_never(), Some(Some(None)));
+            assert_eq!(stop.next().now_or_never(), Some(Some(redlock::StopReason::Resigned)));
             assert!(held.is_stop_requested());
             assert_eq!(held.is_valid(), has_token);
         }
@@ -199,6 +199,6 @@ fn loss_asks_the_work_to_stop() {
     let _token = guard.working();
 
     client.meets(&Fault::refuse());
-    assert_eq!(world.within(SECOND, guard.stop_requested()), Some(LostReason::Expired));
+    assert_eq!(world.within(SECOND, guard.stop_requested()), redlock::StopReason::AtRisk);
     assert!(guard.is_stop_requested());
 }

@@ -41,8 +41,12 @@ missed! {
     mixed ["HoldAtLeast"]: at_least 100;
     mixed ["StatedSteps", "Partition"]: step_validity 300;
     mixed ["StatedSteps"]: step_delay 20;
+    mixed ["LongSteps"]: step_finishes 100 long_step_validity 20;
+    mixed ["LongSteps", "Partition"]: long_step_keys 100;
+    mixed ["CleanUps", "Partition"]: cancel_at_margin 40 margin_delay 100;
     mixed ["Revoke"]: revoke_seen 500;
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000;
+    mixed ["ForceRevoke"]: revoke_wait 100;
     mixed ["Alias"]: distinct_servers 100;
     mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200;
     mixed ["Shared"]: reader_exclusion 100 reader_expiry 100 reader_release 100;

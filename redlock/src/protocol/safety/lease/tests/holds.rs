@@ -29,10 +29,6 @@ fn after(terms: Terms, events: &[(Event, u64)]) -> LeaseMachine {
     lease
 }
 
-fn held(terms: Terms) -> LeaseMachine {
-    after(terms, &[(Event::Deliver, 0)])
-}
-
 fn offered(terms: Terms) -> LeaseMachine {
     after(terms, &[(Event::Deliver, 0), (Event::Offer { hold: 0 }, 5)])
 }
@@ -76,7 +72,7 @@ fn keys_are_needed_for_the_longer_of_ttl_and_validity() {
 fn acquire_reserves_one_token_for_each_possible_hold() {
     for (terms, span) in [(PLAIN, 3), (KEPT, 1), (Terms { is_shared: true, ..PLAIN }, 1)] {
         assert_eq!(acquire(terms, None).1.span, span);
-        assert_eq!(held(terms).token(), FencingToken::new(TOP + 1 - span));
+        assert_eq!(delivered(terms).token(), FencingToken::new(TOP + 1 - span));
     }
 }
 
@@ -95,7 +91,7 @@ fn key_covers_the_ttl_the_takeover_delay_and_the_minimum_hold_time() {
         (Terms { at_least: Some(20 * SECOND), ..PLAIN }, 20),
     ] {
         assert_eq!(acquire(terms, None).1.ttl.get(), seconds * SECOND);
-        assert_eq!(held(terms).valid_until(0), at(VALID));
+        assert_eq!(delivered(terms).valid_until(0), at(VALID));
     }
 }
 
@@ -110,7 +106,7 @@ fn release_outlasts_the_key_on_a_slow_clock() {
 #[test]
 fn extension_keeps_the_whole_span_for_a_full_ttl() {
     for (length, seconds) in [(Length::FullTtl, 10), (Length::HalfTtl, 5)] {
-        let extension = extend(&mut held(PLAIN), length, 1);
+        let extension = extend(&mut delivered(PLAIN), length, 1);
         assert_eq!(extension.ttl.get(), seconds * SECOND);
         assert_eq!(extension.ttl.get() + extension.shortfall, PLAIN.ttl.get());
         assert_eq!(extension.raise_to, FencingToken::new(TOP));
@@ -132,7 +128,7 @@ fn lease_counts_each_server_once() {
 #[test]
 fn extension_ends_the_hold_only_if_it_shows_a_loss() {
     for (vote, end) in [(Vote::Unknown, None), (Vote::NotGranted, Some(End::Lost(LostReason::Missing)))] {
-        let mut lease = held(PLAIN);
+        let mut lease = delivered(PLAIN);
         let round = extend(&mut lease, Length::FullTtl, 1).round;
         let _ = conclude(&mut lease, round, vote, 1);
 
@@ -143,7 +139,7 @@ fn extension_ends_the_hold_only_if_it_shows_a_loss() {
 
 #[test]
 fn extension_revives_no_lost_lease() {
-    let mut lease = held(PLAIN);
+    let mut lease = delivered(PLAIN);
     let round = extend(&mut lease, Length::FullTtl, 1).round;
     apply(&mut lease, Event::Lose(LostReason::Revoked), 1);
 
@@ -164,7 +160,7 @@ fn cancelled_acquire_is_released_without_a_report() {
 
 #[test]
 fn cancelled_extension_changes_nothing() {
-    let mut lease = held(PLAIN);
+    let mut lease = delivered(PLAIN);
     let round = extend(&mut lease, Length::FullTtl, 1).round;
     apply(&mut lease, Event::Cancel(round), 1);
     let _ = conclude(&mut lease, round, Vote::Granted, 1);
@@ -197,7 +193,7 @@ fn each_change_is_reported_once() {
         (Event::Deliver, None, false),
         (Event::Offer { hold: 0 }, Some(Change::HandedOff { held_since: at(1) }), false),
         (Event::Tick, None, false),
-        (Event::Drop, Some(Change::Ended { lost: None, held_since: at(2) }), true),
+        (Event::Drop, Some(Change::Ended { lost: None, is_new_loss: false, held_since: at(2) }), true),
         (Event::Drop, None, false),
     ] {
         let actions = lease.handle(event, at(2));
@@ -207,7 +203,7 @@ fn each_change_is_reported_once() {
 }
 
 fn idle() -> Actions {
-    held(PLAIN).handle(Event::Tick, at(0))
+    delivered(PLAIN).handle(Event::Tick, at(0))
 }
 
 #[test]
@@ -226,8 +222,8 @@ fn any_action_is_work_for_the_engine() {
 #[test]
 fn hold_ends_with_its_validity_without_a_timer() {
     for (lease, reason) in [
-        (held(PLAIN), LostReason::Expired),
-        (held(LIMITED), LostReason::RenewLimit),
+        (delivered(PLAIN), LostReason::Expired),
+        (delivered(LIMITED), LostReason::RenewLimit),
         (after(PLAIN, &[(Event::Stall, 0)]), LostReason::Stalled),
     ] {
         assert_eq!(lease.end_of(0, at(VALID - 1)), None);
@@ -249,7 +245,7 @@ fn timer_and_release_report_an_expiry_a_millisecond_early() {
 
 #[test]
 fn second_release_is_a_repetition() {
-    let mut lease = held(PLAIN);
+    let mut lease = delivered(PLAIN);
     assert_eq!(apply(&mut lease, Event::Release, 0), Outcome::Done);
     assert_eq!(apply(&mut lease, Event::Release, 0), Outcome::Repeated);
 }
@@ -289,7 +285,7 @@ fn raised_token_never_falls_and_must_be_stored_beyond_the_span() {
         (TOP, TOP, TOP, Outcome::Done),
         (TOP + 1, TOP + 1, TOP + 1, Outcome::NeedsExtension),
     ] {
-        let mut lease = held(PLAIN);
+        let mut lease = delivered(PLAIN);
         assert_eq!(apply(&mut lease, Event::RaiseToken(FencingToken::new(wanted).unwrap()), 0), outcome);
         assert_eq!(lease.token(), FencingToken::new(token));
         assert_eq!(extend(&mut lease, Length::FullTtl, 0).raise_to, FencingToken::new(stored));
@@ -298,7 +294,7 @@ fn raised_token_never_falls_and_must_be_stored_beyond_the_span() {
 
 #[test]
 fn each_hold_has_the_next_token_until_the_span_ends() {
-    let mut lease = held(PLAIN);
+    let mut lease = delivered(PLAIN);
     for (hold, token) in [(0, TOP - 1), (1, TOP)] {
         for event in [Event::Offer { hold }, Event::Begin(PLAIN), Event::Deliver] {
             assert_eq!(apply(&mut lease, event, 0), Outcome::Done, "{event:?}");
@@ -321,13 +317,13 @@ fn former_holder_gains_nothing_from_a_renewal() {
 
 #[test]
 fn expired_lease_is_not_handed_off() {
-    let mut lease = held(Terms { ttl: Ttl::from_const(Duration::from_millis(50)), ..PLAIN });
+    let mut lease = delivered(Terms { ttl: Ttl::from_const(Duration::from_millis(50)), ..PLAIN });
     assert_eq!(lease.handle(Event::Offer { hold: 0 }, lease.lost_at()).outcome, Outcome::Refused);
 }
 
 #[test]
 fn held_lease_begins_no_second_hold() {
-    assert_eq!(apply(&mut held(PLAIN), Event::Begin(PLAIN), 0), Outcome::Refused);
+    assert_eq!(apply(&mut delivered(PLAIN), Event::Begin(PLAIN), 0), Outcome::Refused);
 }
 
 #[test]
@@ -361,7 +357,7 @@ fn unfenced_lease_serves_an_unfenced_waiter() {
 #[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
 #[should_panic = "a hold can get a token beyond the span"]
 fn each_event_checks_the_invariants() {
-    let mut lease = held(PLAIN);
+    let mut lease = delivered(PLAIN);
     lease.handoffs = Some(3);
     apply(&mut lease, Event::Tick, 0);
 }

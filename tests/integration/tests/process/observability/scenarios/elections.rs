@@ -32,7 +32,7 @@ pub(super) fn leaders_come_and_go(stage: &Stage) {
     await_key(&fleet, &name);
     first(&fleet, 2).for_each(|server| drop(server.command(&["FLUSHALL"]).unwrap()));
     eventually("the nodes say that it is lost", || {
-        matches!(block_on(leadership.verify()), Err(ExtendError::Lost(_)))
+        matches!(block_on(leadership.extend()), Err(ExtendError::Lost(_)))
     });
     eventually("the work goes on", || {
         stage.said("work of leader has not ended with its leadership", "election", &name) == 1
@@ -96,6 +96,22 @@ pub(super) fn work_of_a_leader_fails(stage: &Stage) {
     );
 }
 
+pub(super) fn clean_up_fails_after_a_refused_step(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let (name, election) = (stage.name("chief-refused"), &stage.election(&locks, "chief-refused"));
+    let work = |term: Term| async move {
+        election.retire();
+        term.step(Duration::from_secs(1)).unwrap_err();
+        Err("the checkpoint was not saved")
+    };
+    block_on(election.keep_running(work)).unwrap();
+
+    let event = stage.only("work of leader has ended after a refused step", "election", &name);
+    assert_eq!(event.field("reason"), "the checkpoint was not saved");
+    assert_eq!(stage.recorder.value("redlock_election_work_errors_total", &[]), 0.0);
+}
+
 /// The announcement of the winner takes longer than its validity.
 pub(super) fn an_election_is_won_too_late(stage: &Stage) {
     let fleet = fleet(1);
@@ -122,7 +138,7 @@ pub(super) fn cut_off_leader_counts_as_lost(stage: &Stage) {
 
     fleet.server(0).kill();
     assert_eq!(block_on(leadership.stop_requested()), StopReason::AtRisk);
-    block_on(leadership.resign()).unwrap_err();
+    block_on(leadership.resign()).unwrap();
 
     let name = stage.name("chief-cut-off");
     let warning = stage.only("leadership is lost", "election", &name);

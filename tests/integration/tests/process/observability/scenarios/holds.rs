@@ -201,3 +201,38 @@ pub(super) fn step_takes_too_long(stage: &Stage) {
     assert_eq!(warning.field("taken_at").rsplit_once(':').unwrap().0, place);
     assert_eq!(warning.field("longest"), "1ms");
 }
+
+pub(super) fn step_is_abandoned(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let name = stage.name("abandoned-step");
+    let guard = block_on(locks.lock(&name).acquire()).unwrap();
+    let longest = guard.ttl().get() / 2;
+    guard.step(longest).unwrap().done();
+    guard.step(Duration::MAX).unwrap_err();
+
+    drop(guard.long_step_blocking(longest).unwrap());
+    let place = format!("{}:{}", file!(), line!() - 1);
+
+    let warning = stage.only("step was abandoned, so its outcome is unknown", "lock", &name);
+    assert_eq!(warning.field("taken_at").rsplit_once(':').unwrap().0, place);
+
+    let count = |end| stage.recorder.value("redlock_steps_total", &[("end", end)]);
+    assert_eq!(["done", "overdue", "abandoned", "refused"].map(count), [1.0, 0.0, 1.0, 1.0]);
+}
+
+pub(super) fn cancelled_work_counts_as_lost(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet).ttl(OUTLASTS_STALL));
+    let name = stage.name("cancelled");
+
+    let result = block_on(locks.lock(&name).stop_margin(OUTLASTS_STALL / 2).run(|_| {
+        fleet.server(0).kill();
+        std::future::pending::<()>()
+    }));
+    assert!(matches!(result, Err(redlock::RunError::Lost(LostReason::Expired))), "{result:?}");
+
+    let warning = stage.only("lock is lost", "lock", &name);
+    assert!(warning.field("reason").contains("renewals failed"), "{warning:?}");
+    assert_eq!(stage.recorder.value("redlock_losses_total", &[("reason", "expired")]), 1.0);
+}

@@ -1,0 +1,193 @@
+//! Tells the machine about the work of a hold, and waits for its decisions about that work.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use super::Hold;
+use crate::id::Instant;
+use crate::protocol::safety::lease::{Event, LeaseMachine, Outcome, StepRequest};
+use crate::protocol::safety::stop::{Check, Cutoff, Grace, Heartbeats, Report, WorkState};
+use crate::protocol::{LostReason, StepError, StopReason};
+use crate::telemetry::log;
+
+impl Hold {
+    /// Passes the machine and the current time to `update`. Returns `None` in a forked child, which
+    /// must avoid the mutex, because one of the parent's threads may have held it during the fork.
+    fn with_machine<T>(&self, update: impl FnOnce(&mut LeaseMachine, Instant) -> T) -> Option<T> {
+        if self.lease.is_forked() {
+            return None;
+        }
+
+        let mut inner = self.lease.inner();
+        Some(update(&mut inner.machine, self.lease.now()))
+    }
+
+    /// Reads the state of the work. A forked child finds nothing in it.
+    pub(crate) fn work<T>(&self, read: impl Fn(&WorkState, Instant) -> T) -> T {
+        let result = self.with_machine(|machine, now| read(machine.work(self.number), now));
+        result.unwrap_or_else(|| read(&WorkState::NEW, self.lease.now()))
+    }
+
+    /// Records a fact about the work, and wakes the watchers if it can end their wait.
+    pub(crate) fn report(&self, report: Report) {
+        let can_end_wait = self.with_machine(|machine, now| {
+            machine.report(self.number, report, now);
+            match report {
+                Report::Leads | Report::CleanUp(_) | Report::ToldOfRisk => false,
+                // These two are frequent, and matter only once the work is asked to stop.
+                Report::Heartbeat | Report::StepEnded(_) => {
+                    matches!(machine.stop_request(self.number, now), Check::Done(_))
+                }
+                _ => true,
+            }
+        });
+
+        if can_end_wait == Some(true) {
+            self.notify_watchers();
+        }
+    }
+
+    fn check_stop_request(&self) -> Check<StopReason> {
+        let check = self.with_machine(|machine, now| machine.stop_request(self.number, now));
+        check.unwrap_or(Check::Done(StopReason::Lost(LostReason::Forked)))
+    }
+
+    /// Why the work is asked to stop, if it is.
+    pub(crate) fn stop_request(&self) -> Option<StopReason> {
+        let Check::Done(reason) = self.check_stop_request() else { return None };
+        Some(reason)
+    }
+
+    /// Completes when the work is asked to stop.
+    pub(crate) fn stop_requested(&self) -> BoxFuture<'_, StopReason> {
+        Box::pin(async move {
+            let reason = self.lease.until(|| self.check_stop_request()).await;
+            if matches!(reason, StopReason::Lost(_)) {
+                // End the lease and log its loss, before the program can exit because of it.
+                self.lost().await;
+            }
+            reason
+        })
+    }
+
+    /// Completes when the work must be cancelled. Only the owner of the guard may await this, and
+    /// it must then drop the work without polling it again.
+    pub(crate) fn cutoff(&self) -> BoxFuture<'_, Cutoff> {
+        Box::pin(async move {
+            let cutoff = self.lease.until(|| self.supervise()).await;
+            if matches!(cutoff, Cutoff::Fault(_)) && self.state().held().is_err() {
+                log::flush_within(log::SHORT_WAIT);
+            }
+            cutoff
+        })
+    }
+
+    fn supervise(&self) -> Check<Cutoff> {
+        if !self.lease.is_forked()
+            && let Outcome::Supervised(check) = self.lease.handle(Event::Supervise)
+        {
+            return check;
+        }
+
+        Check::Done(Cutoff::Fault(LostReason::Forked))
+    }
+
+    /// Completes when the leader's grace has passed.
+    pub(crate) async fn grace_passed(&self) {
+        let check = |machine: &LeaseMachine, now| match machine.grace_end(now) {
+            Some((_, end)) if now >= end => Check::Done(()),
+            Some((_, end)) => Check::RepeatAt(end),
+            // A stall begins the grace too.
+            None => {
+                Check::RepeatAt(machine.work(self.number).heartbeats(now).due().unwrap_or(Instant::NEVER))
+            }
+        };
+        self.lease.until(|| self.lease.inspect(check)).await;
+    }
+
+    /// Completes once the state of the heartbeats satisfies `condition`.
+    pub(crate) async fn until_heartbeats(&self, condition: impl Fn(Heartbeats) -> bool) {
+        let check = || {
+            let heartbeats = self.work(WorkState::heartbeats);
+            if condition(heartbeats) {
+                return Check::Done(());
+            }
+
+            Check::RepeatAt(heartbeats.due().unwrap_or(Instant::NEVER))
+        };
+        self.lease.until(check).await;
+    }
+
+    /// Whether the hold is being left to expire because of its work, so that not even an explicit
+    /// extension may prolong it.
+    pub(super) fn is_left_to_expire(&self) -> bool {
+        let is_frozen = self.lease.is_renewal_frozen();
+        self.lease.inspect(|machine, now| match machine.outlasted_grace(now) {
+            Some(Grace::Chosen(_)) => true,
+            // The default grace leaves the limit to the timeout of a shutdown.
+            Some(Grace::Default) if is_frozen => true,
+            Some(Grace::Default) | None => machine.is_stalled(now),
+        })
+    }
+
+    /// The validity that is left, if that is no more than the stop margin.
+    pub(crate) fn left_of_margin(&self) -> Option<Duration> {
+        let validity = self.with_machine(|machine, now| machine.validity(self.number, now))?;
+        (validity.is_within_margin() && self.state().held().is_ok()).then_some(validity.remaining())
+    }
+
+    pub(crate) fn stop_margin(&self) -> Duration {
+        self.with_machine(|machine, now| machine.validity(self.number, now).stop_margin).unwrap_or_default()
+    }
+
+    /// Admits a step that ends at `stated_end`. It is live until [`Report::StepEnded`].
+    pub(crate) fn begin_step(&self, request: StepRequest, stated_end: Instant) -> Result<(), StepError> {
+        self.decide(|machine, now| machine.begin_step(self.number, request, stated_end, now))
+    }
+
+    /// Makes the extensions keep the keys for a long step, and returns the time until which they
+    /// do.
+    pub(crate) fn cover_long_step(&self, request: StepRequest) -> Result<Instant, StepError> {
+        // The limits of the nodes are behind mutexes too.
+        if self.lease.is_forked() {
+            return Err(StepError::Lost(LostReason::Forked));
+        }
+
+        let driver = &self.lease.driver;
+        let is_renewed = !self.lease.is_renewal_frozen();
+        let longest_ttl = driver.longest_ttl();
+        self.decide(|machine, now| {
+            machine.cover_long_step(self.number, request, longest_ttl, driver.drift, is_renewed, now)
+        })
+    }
+
+    /// As [`begin_step`](Self::begin_step), for a long step. `kept_until` is the result of
+    /// [`cover_long_step`](Self::cover_long_step), if an extension has succeeded since.
+    pub(crate) fn begin_long_step(
+        &self,
+        request: StepRequest,
+        stated_end: Instant,
+        kept_until: Option<Instant>,
+    ) -> Result<(), StepError> {
+        self.decide(|machine, now| {
+            machine.begin_long_step(self.number, request, stated_end, kept_until, now)
+        })?;
+
+        // Check this only now that the step is live. A shutdown that stops the renewals later makes
+        // an exception for it.
+        if self.lease.is_renewal_frozen() {
+            self.report(Report::StepEnded(stated_end));
+            return Err(StepError::Expiring);
+        }
+
+        Ok(())
+    }
+
+    fn decide<T>(
+        &self,
+        decide: impl FnOnce(&mut LeaseMachine, Instant) -> Result<T, StepError>,
+    ) -> Result<T, StepError> {
+        self.with_machine(decide).unwrap_or(Err(StepError::Lost(LostReason::Forked)))
+    }
+}

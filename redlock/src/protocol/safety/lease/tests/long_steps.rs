@@ -1,0 +1,127 @@
+//! The keys and the validity of a long step. Times are milliseconds.
+
+use super::*;
+use crate::protocol::StepError;
+use crate::protocol::safety::stop::Report;
+
+const FIVE_MINUTES: StepRequest = StepRequest { longest: Duration::from_secs(300), has_token: true };
+/// The end of the step, and a quarter of the TTL.
+const COVERED: u64 = 302_500;
+
+fn cover(lease: &mut LeaseMachine, longest_ttl: Duration, millis: u64) -> Result<Instant, StepError> {
+    lease.cover_long_step(0, FIVE_MINUTES, longest_ttl, DriftFactor::DEFAULT, true, at(millis))
+}
+
+fn begin(lease: &mut LeaseMachine, kept_until: Option<u64>, millis: u64) -> Result<(), StepError> {
+    lease.begin_long_step(0, FIVE_MINUTES, at(millis + 300_000), kept_until.map(at), at(millis))
+}
+
+/// A lease whose step of five minutes has begun at 0.
+fn in_long_step(terms: Terms) -> LeaseMachine {
+    let mut lease = delivered(terms);
+    assert_eq!(cover(&mut lease, Ttl::MAX, 0), Ok(at(COVERED)));
+    renew(&mut lease, 0);
+    assert_eq!(begin(&mut lease, Some(COVERED), 0), Ok(()));
+    lease
+}
+
+#[test]
+fn keys_outlast_the_longest_ttl_but_the_validity_does_not() {
+    let mut lease = in_long_step(PLAIN);
+
+    assert_eq!(renew(&mut lease, 2_500).ttl.get().as_millis(), 306_004);
+    assert_eq!(lease.valid_until(0), at(2_500 + 29_698));
+    assert!(lease.keys_needed_until(at(2_500)) >= at(COVERED));
+}
+
+#[test]
+fn renewals_return_to_the_ttl_at_the_end_of_the_step() {
+    let mut lease = in_long_step(Terms { takeover_delay: SECOND, ..PLAIN });
+    let mut ttl_at = |millis| renew(&mut lease, millis).ttl.get().as_millis();
+    (1..=11).for_each(|round| assert!(ttl_at(round * 25_000) > u128::from(COVERED - round * 25_000)));
+
+    assert_eq!([COVERED - 20_000, COVERED - 5_000, COVERED].map(ttl_at), [21_404, 11_000, 11_000]);
+}
+
+#[test]
+fn step_needs_a_round_that_covers_it() {
+    let mut lease = delivered(PLAIN);
+    assert_eq!(cover(&mut lease, Ttl::MAX, 0), Ok(at(COVERED)));
+
+    assert_eq!(begin(&mut lease, None, 0), Err(StepError::Expiring));
+    assert_eq!(begin(&mut lease, Some(COVERED), 2_500), Err(StepError::Expiring));
+    assert_eq!(begin(&mut lease, Some(COVERED), 2_499), Ok(()));
+}
+
+#[test]
+fn lease_is_not_handed_off_even_after_a_refusal() {
+    let mut lease = delivered(PLAIN);
+    assert!(cover(&mut lease, Ttl::MAX, 0).is_ok());
+
+    assert_eq!(lease.handle(Event::Offer { hold: 0 }, at(0)).outcome, Outcome::Refused);
+}
+
+#[test]
+fn unsupported_step_prolongs_nothing() {
+    let mut lease = delivered(PLAIN);
+    let limit = Duration::from_millis(26_905);
+
+    let refusal = StepError::Unsupported { longest: FIVE_MINUTES.longest, limit };
+    assert_eq!(cover(&mut lease, 30 * SECOND, 0), Err(refusal));
+    assert_eq!(renew(&mut lease, 0).ttl, PLAIN.ttl);
+}
+
+#[test]
+fn renewal_limit_lets_a_step_finish_but_none_begin() {
+    let mut lease = in_long_step(Terms { renew_limit: Some(SECOND), ..PLAIN });
+    assert_eq!(cover(&mut lease, Ttl::MAX, 1_000), Err(StepError::Expiring));
+    assert!(lease.may_renew(at(1_000)));
+
+    // A short step does not inherit that, although the keys stay.
+    lease.report(0, Report::StepEnded(at(300_000)), at(1_000));
+    let short = StepRequest { longest: SECOND, has_token: true };
+    assert_eq!(lease.begin_step(0, short, at(2_000), at(1_000)), Ok(()));
+    assert!(!lease.may_renew(at(1_000)));
+}
+
+#[test]
+fn finished_step_does_not_prolong_the_renewals_of_a_shorter_one() {
+    let mut lease = in_long_step(Terms { renew_limit: Some(SECOND), ..PLAIN });
+    lease.report(0, Report::StepEnded(at(300_000)), at(0));
+
+    let shorter = StepRequest { longest: 40 * SECOND, has_token: true };
+    assert_eq!(lease.begin_long_step(0, shorter, at(40_000), Some(at(42_500)), at(0)), Ok(()));
+    assert!(lease.may_renew(at(20_000)));
+
+    renew(&mut lease, 20_000);
+    assert!(!lease.may_renew(at(20_000)));
+}
+
+#[test]
+fn long_keys_are_released_after_the_minimum_hold_time() {
+    let kept = Terms { at_least: Some(3 * SECOND), ..PLAIN };
+    let end = |mut lease: LeaseMachine| {
+        assert!(!lease.ends_plainly(at(500)));
+        lease.handle(Event::DelayRelease, at(500)).outcome
+    };
+
+    assert_eq!(end(in_long_step(kept)), Outcome::Delayed(at(3_000)));
+    assert_eq!(end(delivered(Terms { takeover_delay: 21 * SECOND, ..kept })), Outcome::Delayed(at(3_000)));
+    assert_eq!(end(delivered(Terms { takeover_delay: 20 * SECOND, ..kept })), Outcome::Refused);
+}
+
+#[test]
+fn stall_ends_the_renewals_of_a_step() {
+    let mut lease = in_long_step(PLAIN);
+    lease.report(0, Report::ExpectHeartbeats(SECOND), at(0));
+
+    assert!(!lease.may_renew(at(1_000)));
+}
+
+#[test]
+fn keys_of_a_lost_step_are_expected_to_stay() {
+    let lease = in_long_step(PLAIN);
+    let stay_until = lease.keys_stay_until(0, DriftFactor::DEFAULT, Duration::ZERO, at(40_000));
+
+    assert_eq!(stay_until, Some(at(COVERED + 3 * 3_027 + 1_000)));
+}

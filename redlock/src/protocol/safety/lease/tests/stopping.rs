@@ -1,0 +1,240 @@
+//! When work is asked to stop and cancelled, and how its hold then ends. Times are milliseconds.
+
+use super::*;
+use crate::protocol::safety::stop::{Check, Cutoff, Grace, Report, StepDown, Verdict};
+use crate::protocol::{StepError, StopReason};
+
+/// The TTL less its drift allowance.
+const VALID: u64 = 9_898;
+/// The start of the stop margin.
+const MARGIN: u64 = VALID - 2_500;
+const EXPIRED: Cutoff = Cutoff::Fault(LostReason::Expired);
+const SHUT_DOWN: Report = Report::StepDown(StepDown::ShutDown);
+
+fn with(reports: &[Report]) -> LeaseMachine {
+    let mut lease = delivered(PLAIN);
+    reports.iter().for_each(|&report| lease.report(0, report, at(0)));
+    lease
+}
+
+fn step(lease: &mut LeaseMachine, from: u64, until: u64) -> Result<(), StepError> {
+    let request = StepRequest { longest: at(until).saturating_since(at(from)), has_token: true };
+    lease.begin_step(0, request, at(until), at(from))
+}
+
+fn supervise(lease: &LeaseMachine, millis: u64) -> Check<Cutoff> {
+    let Outcome::Supervised(check) = lease.clone().handle(Event::Supervise, at(millis)).outcome else {
+        panic!("the machine has not decided");
+    };
+    check
+}
+
+/// Asserts that the work is cancelled at exactly this time, and that a timer is set for it.
+fn assert_cancelled_at(lease: &LeaseMachine, millis: u64, cutoff: Cutoff) {
+    assert_eq!(supervise(lease, millis - 1), Check::RepeatAt(at(millis)));
+    assert_eq!(supervise(lease, millis), Check::Done(cutoff));
+}
+
+fn verdict(mut lease: LeaseMachine, has_failed: bool, millis: u64) -> Option<Verdict> {
+    let _ = lease.handle(Event::EndWork { has_failed }, at(millis));
+    lease.work(0).verdict()
+}
+
+#[test]
+fn work_is_asked_to_stop_at_the_margin_until_a_renewal_succeeds() {
+    let mut lease = with(&[]);
+    assert_eq!(lease.stop_request(0, at(MARGIN - 1)), Check::RepeatAt(at(MARGIN)));
+    assert_eq!(lease.stop_request(0, at(MARGIN)), Check::Done(StopReason::AtRisk));
+    assert_eq!(step(&mut lease, MARGIN, MARGIN + 1), Err(StepError::Expiring));
+    assert!(lease.work(0).has_refused_step(lease.valid_until(0)));
+
+    renew(&mut lease, MARGIN);
+    assert_eq!(lease.stop_request(0, at(MARGIN)), Check::RepeatAt(at(2 * MARGIN)));
+    assert!(!lease.work(0).has_refused_step(lease.valid_until(0)));
+    assert_eq!(step(&mut lease, MARGIN, MARGIN + 1), Ok(()));
+}
+
+#[test]
+fn shutdown_asks_only_a_leader_to_stop() {
+    for (reports, expected) in [(&[][..], Ok(())), (&[Report::Leads], Err(StepError::StopRequested))] {
+        let mut lease = with(reports);
+        let _ = lease.handle(Event::Shutdown, at(0));
+        assert_eq!(step(&mut lease, 0, 1), expected);
+    }
+}
+
+#[test]
+fn greatest_reason_to_step_down_is_reported() {
+    let retired = Report::StepDown(StepDown::Retired);
+    let lease = with(&[SHUT_DOWN, retired, SHUT_DOWN, Report::ExpectHeartbeats(SECOND)]);
+
+    assert_eq!(lease.stop_request(0, at(999)), Check::Done(StopReason::Retired));
+    assert_eq!(lease.stop_request(0, at(1_000)), Check::Done(StopReason::Stalled));
+}
+
+#[test]
+fn clean_up_gets_three_quarters_of_the_shorter_margin() {
+    let clean_up = |millis| Report::CleanUp(Duration::from_millis(millis));
+
+    assert_cancelled_at(&with(&[]), MARGIN, EXPIRED);
+    assert_cancelled_at(&with(&[clean_up(4_000)]), VALID - 625, EXPIRED);
+    assert_cancelled_at(&with(&[clean_up(2_000), clean_up(4_000)]), VALID - 500, EXPIRED);
+}
+
+#[test]
+fn without_a_margin_only_the_loss_cancels() {
+    let lease = delivered(Terms { stop_margin: Duration::ZERO, ..PLAIN });
+    assert_cancelled_at(&lease, VALID - 1, EXPIRED);
+}
+
+#[test]
+fn step_defers_the_cancellation_until_it_ends() {
+    let mut lease = with(&[]);
+    assert_eq!(step(&mut lease, 5_000, 9_000), Ok(()));
+    assert_eq!(step(&mut lease, 5_000, 8_000), Ok(()));
+    assert_eq!(supervise(&lease, 5_000), Check::RepeatAt(at(MARGIN)));
+    assert_cancelled_at(&lease, 9_000, EXPIRED);
+
+    lease.report(0, Report::StepEnded(at(9_000)), at(6_000));
+    assert_cancelled_at(&lease, 8_000, EXPIRED);
+
+    // The result of a step in another thread has a moment to arrive.
+    lease.report(0, Report::StepEnded(at(8_000)), at(7_500));
+    assert_cancelled_at(&lease, 7_600, EXPIRED);
+}
+
+#[test]
+fn loss_cancels_even_a_step() {
+    let mut lease = with(&[]);
+    assert_eq!(step(&mut lease, 0, 5_000), Ok(()));
+    let _ = lease.handle(Event::Lose(LostReason::Missing), at(1));
+
+    assert_eq!(supervise(&lease, 1), Check::Done(Cutoff::Fault(LostReason::Missing)));
+}
+
+#[test]
+fn grace_begins_after_the_last_step() {
+    let mut lease = with(&[Report::Grace(Grace::Default)]);
+    assert_eq!(step(&mut lease, 0, 4_000), Ok(()));
+    lease.report(0, SHUT_DOWN, at(200));
+    assert_cancelled_at(&lease, 5_000, Cutoff::Grace(SECOND));
+
+    // Neither an overdue step nor a second request moves the grace back.
+    for (done_at, cancelled_at) in [(2_500, 3_600), (4_500, 5_000)] {
+        let mut lease = lease.clone();
+        lease.report(0, Report::StepEnded(at(4_000)), at(done_at));
+        lease.report(0, SHUT_DOWN, at(done_at + 100));
+        assert_cancelled_at(&lease, cancelled_at, Cutoff::Grace(SECOND));
+    }
+}
+
+#[test]
+fn stall_stops_the_renewals_and_begins_the_grace() {
+    let lease = with(&[Report::Grace(Grace::Default), Report::ExpectHeartbeats(2 * SECOND)]);
+
+    assert_eq!([1_999, 2_000].map(|millis| lease.may_renew(at(millis))), [true, false]);
+    assert_eq!(supervise(&lease, 0), Check::RepeatAt(at(2_000)));
+    assert_cancelled_at(&lease, 3_000, Cutoff::Fault(LostReason::Stalled));
+}
+
+#[test]
+fn tokens_are_refused_once_they_have_outlasted_the_grace() {
+    let mut lease = with(&[SHUT_DOWN]);
+    lease.report(0, Report::LeftToTokens, at(3_000));
+    lease.report(0, Report::Grace(Grace::Default), at(3_000));
+
+    assert_eq!([3_999, 4_000].map(|millis| lease.admits_work(0, at(millis))), [true, false]);
+}
+
+#[test]
+fn hold_that_ends_within_the_margin_keeps_its_keys() {
+    let end_at = |millis| with(&[]).handle(Event::DelayRelease, at(millis));
+    assert!(with(&[]).ends_plainly(at(MARGIN - 1)) && !with(&[]).ends_plainly(at(MARGIN)));
+    assert_eq!(end_at(MARGIN - 1).outcome, Outcome::Refused);
+
+    let actions = end_at(MARGIN);
+    assert_eq!(actions.outcome, Outcome::Delayed(at(VALID)));
+    assert_eq!(actions.change, Some(Change::GivenUp(LostReason::Expired)));
+}
+
+#[test]
+fn renewal_after_the_cancellation_does_not_free_the_keys() {
+    let mut lease = with(&[]);
+    let _ = lease.handle(Event::Supervise, at(MARGIN));
+    renew(&mut lease, MARGIN + 1);
+
+    assert_eq!(lease.handle(Event::DelayRelease, at(MARGIN + 2)).outcome, Outcome::Delayed(at(VALID)));
+}
+
+#[test]
+fn takeover_delay_follows_late_renewals_but_not_the_renewal_limit() {
+    let delayed = Terms { takeover_delay: SECOND, ..PLAIN };
+    let limited = Terms { renew_limit: Some(SECOND), ..delayed };
+
+    for (terms, expected) in [(delayed, Outcome::Refused), (limited, Outcome::Delayed(at(VALID)))] {
+        assert_eq!(delivered(terms).handle(Event::DelayRelease, at(MARGIN)).outcome, expected);
+    }
+}
+
+#[test]
+fn loss_is_reported_once_and_only_if_the_work_was_forced_to_end() {
+    let limited = Terms { renew_limit: Some(SECOND), ..PLAIN };
+
+    for (terms, lost) in [(PLAIN, Some(LostReason::Expired)), (limited, None)] {
+        let mut lease = delivered(terms);
+        let given_up = lease.handle(Event::DelayRelease, at(MARGIN)).change;
+        let ended = lease.handle(Event::Tick, at(VALID)).change;
+
+        assert_eq!(given_up, lost.map(Change::GivenUp));
+        assert_eq!(ended, Some(Change::Ended { lost, is_new_loss: false, held_since: at(0) }));
+    }
+}
+
+#[test]
+fn leader_that_was_told_to_stop_is_forced_even_if_renewals_recover() {
+    let forced = Some(Verdict::Forced(LostReason::Expired));
+    let recovered = |reports| {
+        let mut lease = with(reports);
+        lease.report(0, Report::ToldOfRisk, at(MARGIN));
+        renew(&mut lease, MARGIN);
+        lease
+    };
+
+    // Other work counts as forced only if it has failed.
+    assert_eq!(verdict(recovered(&[]), false, VALID - 1), Some(Verdict::Voluntary));
+    assert_eq!(verdict(recovered(&[]), true, VALID - 1), forced);
+
+    let mut lease = recovered(&[Report::Leads]);
+    assert_eq!(verdict(lease.clone(), false, VALID - 1), forced);
+    assert_eq!(verdict(lease.clone(), false, VALID), Some(Verdict::Voluntary));
+
+    // A new step shows that the work goes on.
+    assert_eq!(step(&mut lease, MARGIN, MARGIN + 1), Ok(()));
+    assert_eq!(verdict(lease, false, VALID - 1), Some(Verdict::Voluntary));
+}
+
+#[test]
+fn failure_in_an_outage_is_forced_unless_the_stop_was_planned() {
+    let in_outage = |reports| {
+        let mut lease = with(reports);
+        let _ = lease.handle(Event::RenewalFailed, at(0));
+        lease
+    };
+
+    assert_eq!(verdict(in_outage(&[]), true, 0), Some(Verdict::Forced(LostReason::Expired)));
+    assert_eq!(verdict(in_outage(&[]), false, 0), Some(Verdict::Voluntary));
+    assert_eq!(verdict(in_outage(&[SHUT_DOWN]), true, 0), Some(Verdict::Voluntary));
+    assert_eq!(verdict(with(&[]), true, 0), Some(Verdict::Voluntary));
+}
+
+#[test]
+fn next_holder_inherits_nothing_of_the_work() {
+    let mut lease = with(&[Report::CleanUp(SECOND)]);
+    for event in [Event::Offer { hold: 0 }, Event::Begin(PLAIN), Event::Deliver] {
+        assert_eq!(lease.handle(event, at(0)).outcome, Outcome::Done);
+    }
+
+    lease.report(0, Report::LeftToTokens, at(0));
+    assert_eq!(step(&mut lease, 0, 1), Err(StepError::StopRequested));
+    assert!(lease.ends_plainly(at(0)));
+}

@@ -1,0 +1,194 @@
+//! Applies the [rule for stopping work](crate::protocol::safety::stop) to the current hold.
+
+use super::{End, Ending, LeaseMachine, Renewal, State};
+use crate::id::Instant;
+use crate::protocol::LostReason;
+use crate::protocol::safety::stop::{
+    Check, Circumstances, Cutoff, Grace, Report, StepDown, StopReason, Validity, Verdict, WorkState,
+};
+
+static NEW_WORK: WorkState = WorkState::NEW;
+
+impl LeaseMachine {
+    /// The state of a hold's work. Nothing is known about the work of an earlier hold.
+    pub(crate) fn work(&self, hold: usize) -> &WorkState {
+        if hold == self.hold() { self.current_work() } else { &NEW_WORK }
+    }
+
+    pub(super) fn current_work(&self) -> &WorkState {
+        self.work.as_deref().unwrap_or(&NEW_WORK)
+    }
+
+    pub(super) fn work_mut(&mut self) -> &mut WorkState {
+        self.work.get_or_insert_with(|| Box::new(WorkState::NEW))
+    }
+
+    pub(crate) fn validity(&self, hold: usize, now: Instant) -> Validity {
+        Validity {
+            now,
+            until: self.valid_until(hold),
+            stop_margin: self.terms.stop_margin,
+            ttl: self.terms.ttl,
+        }
+    }
+
+    /// Records a fact about the work of a hold, unless the lease has been handed off since.
+    pub(crate) fn report(&mut self, hold: usize, report: Report, now: Instant) {
+        if hold == self.hold() {
+            let validity = self.validity(hold, now);
+            self.work_mut().record(report, validity);
+        }
+    }
+
+    /// Stops further handoffs, and asks a leader to step down. Other holders work on.
+    pub(super) fn shut_down_holder(&mut self, now: Instant) {
+        self.handoffs = None;
+        if self.current_work().is_leader() {
+            self.report(self.hold(), Report::StepDown(StepDown::ShutDown), now);
+        }
+    }
+
+    /// Whether the work of a hold is asked to stop.
+    pub(crate) fn stop_request(&self, hold: usize, now: Instant) -> Check<StopReason> {
+        match self.end_of(hold, now) {
+            Some(End::Lost(reason)) => Check::Done(StopReason::Lost(reason)),
+            Some(End::Released) => Check::Done(StopReason::Resigned),
+            None => self.current_work().stop_request(self.validity(hold, now)),
+        }
+    }
+
+    /// Decides whether the work of the current hold must be cancelled now, and records that it is.
+    /// The caller must then drop the work without polling it again.
+    pub(super) fn supervise(&mut self, now: Instant) -> Check<Cutoff> {
+        self.expire(now);
+
+        let check = self.cutoff(now);
+        if let Check::Done(Cutoff::Fault(_)) = check {
+            // Record this before the work is dropped, which also covers a destructor that panics.
+            self.report(self.hold(), Report::ToldOfRisk, now);
+            self.cut_short();
+            self.end_work(true, now);
+        }
+
+        check
+    }
+
+    fn cutoff(&self, now: Instant) -> Check<Cutoff> {
+        let work = self.current_work();
+        let protections = &self.session.protections;
+        let end = self.end_of(self.hold(), now);
+
+        // Only tests switch this safeguard off.
+        let stops_in_time = protections.stop_in_time() || !work.is_leader();
+
+        // Another holder may have begun, so even a step gets no more time.
+        if let Some(End::Lost(reason)) = end
+            && stops_in_time
+        {
+            return Check::Done(Cutoff::Fault(reason));
+        }
+
+        let mut repeat_at = work.heartbeats(now).due().unwrap_or(Instant::NEVER);
+        if end.is_none() && stops_in_time {
+            let validity = self.validity(self.hold(), now);
+            let out_of_time_at = work.out_of_time_at(validity, protections);
+            if now >= out_of_time_at {
+                return Check::Done(Cutoff::Fault(self.expiry_reason(now)));
+            }
+
+            // A step that ends wakes its watchers only once the work is asked to stop. So look
+            // again at that time, even if a step defers the cancellation.
+            if let Check::RepeatAt(asked_at) = work.stop_request(validity) {
+                repeat_at = repeat_at.min(asked_at);
+            }
+            repeat_at = repeat_at.min(out_of_time_at).min(self.lost_at());
+        }
+
+        match work.grace_end(now, protections) {
+            None => Check::RepeatAt(repeat_at),
+            Some((_, end)) if now < end => Check::RepeatAt(repeat_at.min(end)),
+            Some(_) if work.has_stalled(now) => Check::Done(Cutoff::Fault(LostReason::Stalled)),
+            Some((grace, _)) => Check::Done(Cutoff::Grace(grace.length())),
+        }
+    }
+
+    pub(super) fn cut_short(&mut self) {
+        // A destructor of the cancelled work may have left the keys to expire.
+        if self.ending != Ending::Unfinished {
+            self.ending = Ending::CutShort;
+        }
+    }
+
+    /// Whether the end of the work needs no event, because nothing but a release can follow from
+    /// it. That is so for most holds.
+    pub(crate) fn ends_plainly(&self, now: Instant) -> bool {
+        self.work.is_none()
+            && !self.has_abandoned_step()
+            && self.ending == Ending::Stopped
+            && now >= self.kept_until
+            && !self.validity(self.hold(), now).is_within_margin()
+    }
+
+    /// Records that the work of a valid hold has ended, and judges whether it was forced to. Work
+    /// tokens may still exist, so this can happen more than once.
+    pub(super) fn end_work(&mut self, has_failed: bool, now: Instant) {
+        if self.state != State::Held || self.end_of(self.hold(), now).is_some() {
+            return;
+        }
+
+        let validity = self.validity(self.hold(), now);
+        let is_renewed = self.may_renew(now);
+        if validity.is_within_margin() {
+            // A release that gets through would take the margin from requests that are in flight.
+            if self.session.protections.margin_delay() {
+                self.keep_for(validity.remaining(), now);
+            }
+
+            // A renewal that hangs has not failed yet, but it is an outage all the same.
+            if is_renewed {
+                self.cut_short();
+            }
+        }
+
+        let has_failed = has_failed || self.ending == Ending::CutShort;
+        let circumstances = Circumstances { is_renewed, is_in_outage: self.is_in_outage, has_failed };
+        let is_forced = self.current_work().is_forced_to_end(validity, circumstances);
+        let verdict = if is_forced { Verdict::Forced(self.expiry_reason(now)) } else { Verdict::Voluntary };
+        self.work_mut().judge(verdict);
+    }
+
+    /// The loss to report for a hold whose work was forced to end. A leader's election reports that
+    /// instead.
+    pub(super) fn given_up(&self) -> Option<LostReason> {
+        let work = self.work.as_deref()?;
+        let Verdict::Forced(reason) = work.verdict()? else { return None };
+        (!work.is_leader()).then_some(reason)
+    }
+
+    /// Whether the holder has said that its work was interrupted, or may still take effect.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.ending != Ending::Stopped
+    }
+
+    /// Whether renewals have stopped permanently because of the work: a heartbeat is overdue, or
+    /// work tokens have outlasted a grace that the user chose.
+    pub(crate) fn is_stalled(&self, now: Instant) -> bool {
+        self.renewal == Renewal::Stalled || self.current_work().has_stalled(now)
+    }
+
+    /// The grace, if it has passed and only work tokens keep the current hold.
+    pub(crate) fn outlasted_grace(&self, now: Instant) -> Option<Grace> {
+        self.current_work().outlasted_grace(now, &self.session.protections)
+    }
+
+    /// The grace of the current hold and its end, once its leader must step down.
+    pub(crate) fn grace_end(&self, now: Instant) -> Option<(Grace, Instant)> {
+        self.current_work().grace_end(now, &self.session.protections)
+    }
+
+    /// Whether a hold may get another work token. It may not after the grace, because a worker pool
+    /// with overlapping jobs would otherwise keep the leadership forever.
+    pub(crate) fn admits_work(&self, hold: usize, now: Instant) -> bool {
+        self.end_of(hold, now).is_none() && !self.is_stalled(now) && self.outlasted_grace(now).is_none()
+    }
+}

@@ -1,0 +1,466 @@
+//! Decides when the work of a hold is asked to stop, and when it is cancelled. One rule serves
+//! locks, permits, readers and leaders:
+//!
+//! 1. Work is asked to stop when only the *stop margin* of its validity is left, or when a leader
+//!    must step down. No step starts from then on. A renewal withdraws the first kind of request.
+//! 2. An admitted step defers the cancellation until its stated end, unless the lock is lost.
+//! 3. Other work is cancelled at the margin. Work that watches for the request has a clean-up, and
+//!    gets most of the margin for it.
+//! 4. A leader that must step down is cancelled after its *grace*, which begins after its last
+//!    step.
+//!
+//! ```text
+//!                asked to stop;               work with a clean-up      validity
+//!                other work is cancelled      is cancelled              ends
+//! ---------------+----------------------------+-------------------------+--->
+//!                |<----------------------- stop margin ---------------->|
+//! ```
+//!
+//! The [lease](super::lease) applies the rule, and keeps the keys of a hold that ends within the
+//! margin.
+
+mod heartbeats;
+
+use std::fmt;
+use std::time::Duration;
+
+use super::step::StepError;
+use crate::id::{Instant, Ttl};
+use crate::protections::Protections;
+use crate::protocol::LostReason;
+pub(crate) use heartbeats::Heartbeats;
+
+/// How long work that is asked to stop may go on after a step that has ended early. A step in
+/// another thread ends just before its result reaches the work's future.
+const TIME_FOR_RESULT: Duration = Duration::from_millis(100);
+
+/// Why the holder of a lock must stop working.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum StopReason {
+    /// [`Election::set_eligible(false)`](crate::Election::set_eligible) was called.
+    Ineligible,
+    /// [`Election::retire`](crate::Election::retire) was called.
+    Retired,
+    /// [`Locks::shutdown`](crate::Locks::shutdown) was called. Only leaders are asked to stop for
+    /// this reason.
+    ShutDown,
+    /// Renewals are failing or have stopped, and only the [stop margin](crate::Lock::stop_margin)
+    /// of the validity is left.
+    AtRisk,
+    /// The lock was lost.
+    Lost(LostReason),
+    /// The guard is gone, or the leader has resigned. The lock is released, or will be when its
+    /// last step or [work token](crate::Working) has ended.
+    Resigned,
+    /// No heartbeat came within
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). The leadership is not
+    /// renewed any more.
+    Stalled,
+}
+
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ineligible => f.write_str("the candidate is not eligible any more"),
+            Self::Retired => f.write_str("the candidate has retired"),
+            Self::ShutDown => f.write_str("its locks are shut down"),
+            Self::AtRisk => f.write_str("renewals are failing"),
+            Self::Lost(reason) => write!(f, "the lock is lost: {reason}"),
+            Self::Resigned => f.write_str("the holder has given up the lock"),
+            Self::Stalled => f.write_str("the work has sent no heartbeat in time"),
+        }
+    }
+}
+
+/// A program's request that its leader step down. Of several requests, the greatest is reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StepDown {
+    ShutDown,
+    Ineligible,
+    Retired,
+}
+
+/// The time that a leader's work gets after a request to step down. Once it has passed, the work's
+/// future is cancelled and no new work tokens are issued.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Grace {
+    /// A limit that the user has set. It also stops the renewal for existing work tokens.
+    Chosen(Duration),
+    /// The default of `keep_running`. Existing work tokens keep the leadership even after it has
+    /// passed.
+    Default,
+}
+
+impl Grace {
+    pub(crate) fn length(self) -> Duration {
+        match self {
+            Self::Chosen(length) => length,
+            // This is enough for one last write, and well within the usual timeout of a shutdown.
+            Self::Default => Duration::from_secs(1),
+        }
+    }
+}
+
+/// Why work is cancelled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cutoff {
+    /// The lock is lost for this reason, or is about to be. The work is cut short.
+    Fault(LostReason),
+    /// The grace, which has this length, has passed. This only enforces a stop that was requested.
+    Grace(Duration),
+}
+
+/// The result of checking a condition that depends on the time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Check<T> {
+    /// The condition holds, with this result.
+    Done(T),
+    /// Check again at this time, even if nothing else has changed.
+    RepeatAt(Instant),
+}
+
+/// The circumstances in which work ends.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Circumstances {
+    /// Whether renewals are still allowed.
+    pub(crate) is_renewed: bool,
+    /// Whether the latest renewal has failed.
+    pub(crate) is_in_outage: bool,
+    /// Whether the work has failed or was cut short.
+    pub(crate) has_failed: bool,
+}
+
+/// Whether a hold has ended by its holder's choice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Voluntary,
+    /// The holder stopped before it would have lost the lock for this reason. Logs and metrics
+    /// count that as a loss.
+    Forced(LostReason),
+}
+
+/// A fact about the work of a hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Report {
+    /// The holder is a leader, so a shutdown asks it to stop.
+    Leads,
+    /// The work watches for the end, and wants this much time for its clean-up.
+    CleanUp(Duration),
+    /// The work has been told that its validity runs low.
+    ToldOfRisk,
+    /// The leader must step down.
+    StepDown(StepDown),
+    /// The grace applies from now on.
+    Grace(Grace),
+    /// Heartbeats must come with at most this time between them, counted from now.
+    ExpectHeartbeats(Duration),
+    /// The work is making progress.
+    Heartbeat,
+    /// No more heartbeats are expected.
+    EndHeartbeats,
+    /// The step with this stated end was done or dropped.
+    StepEnded(Instant),
+    /// The guard has ended while a work token still exists.
+    LeftToTokens,
+}
+
+/// The validity of a hold at one moment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Validity {
+    pub(crate) now: Instant,
+    pub(crate) until: Instant,
+    pub(crate) stop_margin: Duration,
+    pub(crate) ttl: Ttl,
+}
+
+impl Validity {
+    pub(crate) fn remaining(self) -> Duration {
+        self.until.saturating_since(self.now)
+    }
+
+    fn margin_begins(self) -> Instant {
+        self.until.saturating_sub(self.stop_margin)
+    }
+
+    pub(crate) fn is_within_margin(self) -> bool {
+        self.now >= self.margin_begins()
+    }
+}
+
+/// How long the latest refusal of a step explains an error of the work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Refusal {
+    /// Until a renewal moves the validity beyond this time.
+    UntilRenewal(Instant),
+    Permanent,
+}
+
+/// Everything that is known about the work of one hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct WorkState {
+    is_leader: bool,
+    /// The shortest time that the work has asked for its clean-up. `None` if it has none.
+    clean_up: Option<Duration>,
+    /// The stated ends of the live steps, in ascending order.
+    live_steps: Vec<Instant>,
+    /// The stated ends of the long steps among them.
+    long_steps: Vec<Instant>,
+    /// The time at which the latest step ended, or became overdue.
+    last_step_ended: Instant,
+    refusal: Option<Refusal>,
+    /// The end of the validity when the work was last told that it runs low.
+    stop_deadline: Option<Instant>,
+    /// The greatest request to step down, and the time of the first one.
+    step_down: Option<(StepDown, Instant)>,
+    /// The grace, and the time from which it applies.
+    grace: Option<(Grace, Instant)>,
+    heartbeats: Heartbeats,
+    left_to_tokens_at: Option<Instant>,
+    verdict: Option<Verdict>,
+}
+
+impl WorkState {
+    /// The state of work about which nothing was reported.
+    pub(crate) const NEW: Self = Self {
+        is_leader: false,
+        clean_up: None,
+        live_steps: Vec::new(),
+        long_steps: Vec::new(),
+        last_step_ended: Instant::from_nanos(0),
+        refusal: None,
+        stop_deadline: None,
+        step_down: None,
+        grace: None,
+        heartbeats: Heartbeats::NotExpected,
+        left_to_tokens_at: None,
+        verdict: None,
+    };
+
+    pub(crate) fn record(&mut self, report: Report, validity: Validity) {
+        let now = validity.now;
+        match report {
+            Report::Leads => self.is_leader = true,
+            Report::CleanUp(time) => {
+                self.clean_up = Some(self.clean_up.map_or(time, |other| other.min(time)))
+            }
+            Report::ToldOfRisk => self.record_risk(validity),
+            Report::StepDown(request) => {
+                let (earlier, since) = self.step_down.unwrap_or((request, now));
+                self.step_down = Some((earlier.max(request), since));
+            }
+            Report::Grace(grace) => self.grace = self.grace.or(Some((grace, now))),
+            Report::ExpectHeartbeats(timeout) => self.heartbeats = self.heartbeats.expect(timeout, now),
+            Report::Heartbeat => self.heartbeats = self.heartbeats.beat(now),
+            Report::EndHeartbeats => self.heartbeats = self.heartbeats.end(now),
+            Report::StepEnded(stated_end) => self.end_step(stated_end, validity),
+            Report::LeftToTokens => self.left_to_tokens_at = self.left_to_tokens_at.or(Some(now)),
+        }
+    }
+
+    fn record_risk(&mut self, validity: Validity) {
+        // Ignore a notification that comes this early. The caller may have passed a margin so long
+        // that even a healthy lock reaches it.
+        if validity.remaining() <= validity.stop_margin.max(validity.ttl.get() / 2) {
+            self.stop_deadline = Some(validity.until);
+        }
+    }
+
+    /// Records an admitted step.
+    pub(crate) fn begin_step(&mut self, stated_end: Instant, validity: Validity) {
+        let index = self.live_steps.partition_point(|&end| end <= stated_end);
+        self.live_steps.insert(index, stated_end);
+
+        // Work that takes a new step after a renewal is no longer stopping.
+        self.stop_deadline.take_if(|deadline| *deadline < validity.until);
+    }
+
+    /// Records that an admitted step is a long one.
+    pub(crate) fn mark_long_step(&mut self, stated_end: Instant) {
+        self.long_steps.push(stated_end);
+    }
+
+    /// The latest stated end of the live long steps.
+    pub(crate) fn long_steps_end(&self) -> Option<Instant> {
+        self.long_steps.iter().copied().max()
+    }
+
+    fn end_step(&mut self, stated_end: Instant, validity: Validity) {
+        if let Some(index) = self.long_steps.iter().position(|&end| end == stated_end) {
+            self.long_steps.swap_remove(index);
+        }
+        let Ok(index) = self.live_steps.binary_search(&stated_end) else { return };
+        self.live_steps.remove(index);
+
+        let is_stopping = matches!(self.stop_request(validity), Check::Done(_));
+        let ended = if is_stopping { validity.now.saturating_add(TIME_FOR_RESULT) } else { validity.now };
+        self.last_step_ended = self.last_step_ended.max(ended.min(stated_end));
+    }
+
+    /// Records a refusal that is not the work's fault, because the work may return it as its error.
+    pub(crate) fn refuse_step(&mut self, error: &StepError, validity: Validity) {
+        match error {
+            StepError::TooLong { .. } | StepError::Unsupported { .. } => {}
+            StepError::StopRequested | StepError::Lost(_) => self.refusal = Some(Refusal::Permanent),
+            StepError::Expiring => {
+                self.refusal = Some(Refusal::UntilRenewal(validity.until));
+                if validity.is_within_margin() {
+                    self.record_risk(validity);
+                }
+            }
+        }
+    }
+
+    /// Whether a step was refused for a reason that still applies.
+    pub(crate) fn has_refused_step(&self, valid_until: Instant) -> bool {
+        match self.refusal {
+            None => false,
+            Some(Refusal::UntilRenewal(until)) => valid_until <= until,
+            Some(Refusal::Permanent) => true,
+        }
+    }
+
+    /// The latest stated end of the live steps.
+    fn steps_end(&self) -> Option<Instant> {
+        self.live_steps.last().copied()
+    }
+
+    /// Why a leader must step down, if it must. Such a request is never withdrawn.
+    pub(crate) fn step_down_reason(&self, now: Instant) -> Option<StopReason> {
+        if self.has_stalled(now) {
+            return Some(StopReason::Stalled);
+        }
+
+        Some(match self.step_down?.0 {
+            StepDown::ShutDown => StopReason::ShutDown,
+            StepDown::Ineligible => StopReason::Ineligible,
+            StepDown::Retired => StopReason::Retired,
+        })
+    }
+
+    /// Whether the work of a valid hold is asked to stop.
+    pub(crate) fn stop_request(&self, validity: Validity) -> Check<StopReason> {
+        if let Some(reason) = self.step_down_reason(validity.now) {
+            return Check::Done(reason);
+        }
+        if self.left_to_tokens_at.is_some() {
+            return Check::Done(StopReason::Resigned);
+        }
+        if validity.is_within_margin() {
+            return Check::Done(StopReason::AtRisk);
+        }
+
+        let at_risk_from = validity.margin_begins();
+        Check::RepeatAt(self.heartbeats.due().map_or(at_risk_from, |due| due.min(at_risk_from)))
+    }
+
+    /// The time at which the work is cancelled for lack of validity, unless a renewal comes first.
+    pub(crate) fn out_of_time_at(&self, validity: Validity, protections: &Protections) -> Instant {
+        if !protections.cancel_at_margin() {
+            return validity.until;
+        }
+
+        // The last quarter is a reserve for the requests of a clean-up.
+        let margin = validity.stop_margin;
+        let reserve = self.clean_up.map_or(margin, |clean_up| clean_up.min(margin) / 4);
+        validity.until.saturating_sub(reserve).max(self.steps_defer_until(protections))
+    }
+
+    /// The grace and its end, once the leader must step down. A step that is done early moves the
+    /// end forward.
+    pub(crate) fn grace_end(&self, now: Instant, protections: &Protections) -> Option<(Grace, Instant)> {
+        let (grace, applies_from) = self.grace?;
+
+        let requested_at = self.step_down.map(|(_, since)| since);
+        let asked_at = requested_at.into_iter().chain(self.heartbeats(now).stalled_at()).min()?;
+
+        let begins = asked_at.max(applies_from).max(self.steps_defer_until(protections));
+        Some((grace, begins.saturating_add(grace.length())))
+    }
+
+    /// The time at which the last admitted step has ended, or becomes overdue.
+    fn steps_defer_until(&self, protections: &Protections) -> Instant {
+        if !protections.step_finishes() {
+            return Instant::from_nanos(0);
+        }
+
+        self.steps_end().unwrap_or_default().max(self.last_step_ended)
+    }
+
+    /// The grace, if it has passed and only work tokens keep the hold.
+    pub(crate) fn outlasted_grace(&self, now: Instant, protections: &Protections) -> Option<Grace> {
+        self.left_to_tokens_at?;
+        let (grace, end) = self.grace_end(now, protections)?;
+        (now >= end).then_some(grace)
+    }
+
+    /// The time from which the remaining work tokens count as stuck: a TTL after their guard has
+    /// ended, but not before their steps are overdue.
+    pub(crate) fn tokens_overdue_at(&self, ttl: Ttl) -> Option<Instant> {
+        let after_ttl = self.left_to_tokens_at?.saturating_add(ttl.get());
+        Some(after_ttl.max(self.steps_end().unwrap_or_default()))
+    }
+
+    /// Whether a lack of validity, and not the holder's choice, ends the work now.
+    pub(crate) fn is_forced_to_end(&self, validity: Validity, circumstances: Circumstances) -> bool {
+        let Circumstances { is_renewed, is_in_outage, has_failed } = circumstances;
+
+        // A stall also lets the validity run low, but it has its own event and metric.
+        if self.has_stalled(validity.now) {
+            return false;
+        }
+
+        // Work has not obeyed a request to stop if it went on past the deadline of that request.
+        let is_stopping = self.stop_deadline.is_some_and(|deadline| validity.now < deadline);
+
+        // Work that finishes on its own after its renewal limit has kept to that limit.
+        if validity.is_within_margin() {
+            return is_renewed || is_stopping;
+        }
+
+        // During a planned stop, a single failed renewal does not count as a loss.
+        if self.step_down.is_some() {
+            return false;
+        }
+        if is_in_outage {
+            return has_failed || is_stopping;
+        }
+
+        // Renewals have recovered while the work was stopping. A leader was meant to go on, whereas
+        // other work may simply have finished.
+        is_stopping && (self.is_leader || has_failed)
+    }
+
+    /// Records the verdict, unless there is one already.
+    pub(crate) fn judge(&mut self, verdict: Verdict) {
+        self.verdict.get_or_insert(verdict);
+    }
+
+    pub(crate) fn verdict(&self) -> Option<Verdict> {
+        self.verdict
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.is_leader
+    }
+
+    pub(crate) fn has_clean_up(&self) -> bool {
+        self.clean_up.is_some()
+    }
+
+    pub(crate) fn step_down(&self) -> Option<StepDown> {
+        self.step_down.map(|(request, _)| request)
+    }
+
+    pub(crate) fn heartbeats(&self, now: Instant) -> Heartbeats {
+        self.heartbeats.at(now)
+    }
+
+    pub(crate) fn has_stalled(&self, now: Instant) -> bool {
+        self.heartbeats(now).stalled_at().is_some()
+    }
+
+    pub(crate) fn is_left_to_tokens(&self) -> bool {
+        self.left_to_tokens_at.is_some()
+    }
+}

@@ -1,0 +1,94 @@
+//! The rule for stopping work: when the library cancels it, and how long the keys stay afterwards.
+
+use std::time::Duration;
+
+use redlock::env::Env;
+
+use super::holds::successions;
+use super::leaders::has_cpu;
+use super::{Verdict, forbid};
+use crate::simulation::event::Event;
+use crate::simulation::scene::{Hold, Phase, Scene};
+
+/// A timer that is due may fire just after a tick.
+const ROUNDING: Duration = Duration::from_millis(1);
+
+/// Only a loss cancels a step that keeps to its time. Other work is cancelled only at its margin,
+/// or when a leader has used up the grace that follows its last step.
+pub(super) fn true_cancellation(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::Cancelled { hold } = event else { return Ok(()) };
+    let hold = &scene.holds[*hold];
+    if !hold.held.is_valid() {
+        return Ok(());
+    }
+
+    forbid(hold.timely_step().is_some(), || format!("call {} is cancelled in a step", hold.call))?;
+
+    let remaining = hold.held.remaining();
+    forbid(remaining > scene.reserve_of(hold) && !may_be_past_grace(scene, hold), || {
+        format!("call {} is cancelled with a validity of {remaining:?}", hold.call)
+    })
+}
+
+fn may_be_past_grace(scene: &Scene, hold: &Hold) -> bool {
+    let is_closing = scene.processes[hold.process].phase != Phase::Running;
+    let must_step_down = is_closing || scene.calls[hold.call].has_withdrawn || hold.is_stalled();
+
+    let grace = scene.request_of(hold).grace.unwrap_or_default();
+    let follows_steps = hold.steps.over_at.is_none_or(|at| hold.env.now() >= at + grace);
+
+    hold.term.is_some() && must_step_down && follows_steps
+}
+
+/// No step begins within the stop margin. Work outside of a step is not polled after its margin,
+/// and is dropped then even if nothing wakes it.
+pub(super) fn stops_at_margin(scene: &Scene, event: &Event<'_>) -> Verdict {
+    match event {
+        Event::StepBegan { hold, .. } => {
+            let hold = &scene.holds[*hold];
+            forbid(scene.is_at_risk(hold), || format!("call {} begins a step within its margin", hold.call))
+        }
+        Event::Polled { hold } => {
+            let hold = &scene.holds[*hold];
+            forbid(!hold.held.is_valid() || is_out_of_time(scene, hold, Duration::ZERO), || {
+                format!("call {} is polled with a validity of {:?}", hold.call, hold.held.remaining())
+            })
+        }
+        Event::Tick => scene.open_holds().try_for_each(|(_, hold)| {
+            let is_running = hold.is_supervised && has_cpu(scene, hold.client);
+            forbid(is_running && is_out_of_time(scene, hold, ROUNDING), || {
+                format!("call {} still works with a validity of {:?}", hold.call, hold.held.remaining())
+            })
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the work should have been cancelled at least `slack` ago.
+fn is_out_of_time(scene: &Scene, hold: &Hold, slack: Duration) -> bool {
+    let margin_at = hold.held.valid_until().saturating_sub(scene.reserve_of(hold));
+    let due = margin_at.max(hold.steps.result_at.unwrap_or_default());
+
+    hold.env.now() >= due + slack
+}
+
+/// A hold that ends within its stop margin is neither released nor handed off before its validity
+/// has ended. `effects::nothing_left` checks that the lock is free again soon afterwards.
+pub(super) fn margin_is_kept(scene: &Scene, event: &Event<'_>) -> Verdict {
+    if let Event::Released { node, name, owner, .. } = event {
+        let Some(hold) = scene.latest_hold_of(owner) else { return Ok(()) };
+        return forbid(keeps_margin(hold), || {
+            format!("node {node} gets a release of {name:?} within the margin of call {}", hold.call)
+        });
+    }
+
+    successions(scene, event).try_for_each(|(old, new)| {
+        forbid(keeps_margin(old), || {
+            format!("call {} acquired {:?} within the margin of call {}", new.call, new.name, old.call)
+        })
+    })
+}
+
+fn keeps_margin(hold: &Hold) -> bool {
+    hold.margin_ends.is_some_and(|end| hold.env.now() < end) && !hold.ends_in_each_group()
+}
