@@ -206,6 +206,11 @@ impl World {
                 self.sim.sleep(Duration::from_millis(200)).await;
                 Some(())
             }
+            // The error advises to repeat the step when the lock has ended.
+            NodeSetError::LongLock { remaining, .. } => {
+                self.sim.sleep(*remaining).await;
+                Some(())
+            }
             _ => {
                 self.ledger.violate("node sets", format!("the change from {change} is refused: {error}"));
                 None
