@@ -244,7 +244,8 @@ mod tests {
 
     #[test]
     fn background_service_is_left_to_its_script() {
-        let (term, all) = (&[Signal::TERM][..], &[Signal::TERM, Signal::INT, Signal::QUIT][..]);
+        let term = &[Signal::TERM][..];
+        let all = &[Signal::TERM, Signal::INT, Signal::QUIT][..];
         let no_interrupt = SignalSet::default().with(Signal::INT);
         let tree = [
             process(1, 0, "sh", term),

@@ -64,7 +64,8 @@ fn with_table(sandbox: &Sandbox, table: &str) -> Command {
 
 #[test]
 fn node_of_a_quorum() {
-    let (sandbox, fleet) = (Sandbox::new(), fleet(3));
+    let sandbox = Sandbox::new();
+    let fleet = fleet(3);
 
     let doctor = with_table(&sandbox, &format!("[lock.redlock]\nnodes = {:?}", fleet.urls()));
 
@@ -74,7 +75,8 @@ fn node_of_a_quorum() {
 #[test]
 #[ignore = "second tier: waits for a frozen server"]
 fn master_of_a_cluster() {
-    let (sandbox, cluster) = (Sandbox::new(), steady_cluster(RedisCluster::start(3).unwrap()));
+    let sandbox = Sandbox::new();
+    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let seed = cluster.master(0).admin_url();
 
     let doctor = with_table(&sandbox, &format!("[lock.redlock]\nnodes = [{seed:?}]\n{AS_CLUSTER}"));
@@ -83,14 +85,16 @@ fn master_of_a_cluster() {
 }
 
 fn behind(sandbox: &Sandbox, group: &RedisSentinels) -> Command {
-    let (addrs, name) = (group.sentinel_addresses(), RedisSentinels::MASTER_NAME);
+    let addrs = group.sentinel_addresses();
+    let name = RedisSentinels::MASTER_NAME;
     with_table(sandbox, &format!("[lock.redis]\naddrs = {addrs:?}\nmasterName = '{name}'"))
 }
 
 #[test]
 #[ignore = "second tier: waits for a frozen server"]
 fn sentinel() {
-    let (sandbox, group) = (Sandbox::new(), steady_sentinels(RedisSentinels::start().unwrap()));
+    let sandbox = Sandbox::new();
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
 
     assert_faults_are_reported(behind(&sandbox, &group), "sentinel-down", member!(group.sentinel(2)));
 }
@@ -98,7 +102,8 @@ fn sentinel() {
 #[test]
 #[ignore = "second tier: waits for a frozen server"]
 fn replica_behind_sentinels() {
-    let (sandbox, group) = (Sandbox::new(), steady_sentinels(RedisSentinels::start().unwrap()));
+    let sandbox = Sandbox::new();
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
 
     assert_faults_are_reported(behind(&sandbox, &group), "replica-down", member!(group.server(1)));
 }
@@ -107,7 +112,8 @@ fn replica_behind_sentinels() {
 #[cfg(feature = "memcached")]
 fn server_of_a_sharded_memcached() {
     let servers = [(); 3].map(|()| redlock::testing::servers::MemcachedServer::start().unwrap());
-    let (sandbox, addrs) = (Sandbox::new(), servers.each_ref().map(|server| server.address()));
+    let sandbox = Sandbox::new();
+    let addrs = servers.each_ref().map(|server| server.address());
 
     let doctor = with_table(&sandbox, &format!("[lock.memcache]\naddrs = {addrs:?}\nrestartGuard = false"));
 
@@ -118,7 +124,8 @@ fn server_of_a_sharded_memcached() {
 #[cfg(feature = "etcd")]
 #[ignore = "second tier: ensembles start slowly"]
 fn member_of_etcd() {
-    let (sandbox, ensemble) = (Sandbox::new(), redlock::testing::servers::EtcdEnsemble::start(3).unwrap());
+    let sandbox = Sandbox::new();
+    let ensemble = redlock::testing::servers::EtcdEnsemble::start(3).unwrap();
     let follower = (ensemble.leader().unwrap() + 1) % 3;
 
     let doctor = with_table(&sandbox, &format!("[lock.etcd]\naddrs = {:?}", ensemble.addresses()));

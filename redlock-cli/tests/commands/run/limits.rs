@@ -66,7 +66,8 @@ fn max_time_outlasts_the_renew_limit_of_the_file() {
         Process::start(with_file(&sandbox, settings, &["run"]).args(limit).args([name, "sleep", "5"]))
     };
 
-    let (limited, unlimited) = (job(&["--max-time", "1h"], "a"), job(&["--max-time", "0"], "b"));
+    let limited = job(&["--max-time", "1h"], "a");
+    let unlimited = job(&["--max-time", "0"], "b");
 
     job(&[], "c").finish().exits(75).reports("renewLimit");
     limited.finish().exits(0);
