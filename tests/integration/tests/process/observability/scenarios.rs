@@ -111,6 +111,7 @@ scenarios! {
         a_new_fleet,
         node_loses_data,
         node_loses_data_while_another_is_down,
+        period_records_cannot_be_copied,
         a_marker_cannot_be_changed,
     }
     settings {

@@ -87,6 +87,29 @@ pub(super) fn node_loses_data_while_another_is_down(stage: &Stage) {
     stage.only(text, "node", &node);
 }
 
+/// A node loses its data while the lists of period records time out.
+pub(super) fn period_records_cannot_be_copied(stage: &Stage) {
+    let fleet = fleet(3);
+    let mut builder =
+        Locks::builder().ttl(MAX_TTL).max_ttl(MAX_TTL).connect_timeout(support::CONNECT_TIMEOUT);
+    for server in &fleet {
+        let node = faulty(server, true);
+        node.set_for(Op::Inspect, Fault::fail(NodeErrorKind::Timeout, Effect::None));
+        builder = builder.node(node);
+    }
+    let _locks = stage.init(builder);
+
+    let emptied = fleet.server(0);
+    emptied.restart().unwrap();
+
+    eventually("the failed copy is reported", || {
+        stage.lines().iter().any(|line| {
+            line.text == "period records were not copied to a restarted node"
+                && line.field("reason").contains(&emptied.address())
+        })
+    });
+}
+
 /// A node refuses to have its marker changed.
 pub(super) fn a_marker_cannot_be_changed(stage: &Stage) {
     let fleet = fleet(1);
