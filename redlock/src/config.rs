@@ -25,11 +25,14 @@
 //!   work too. `M` is rejected, because it could mean months.
 //! * Whitespace around an address, number or keyword is ignored. Passwords, prefixes and lock names
 //!   are used exactly as given.
+//! * An empty string means "not set" for users, passwords, TLS files and `masterName`.
 //! * The file and each file that it names may be at most 4 MiB.
 //! * Some settings that *due* accepts silently are errors here: a duration that does not parse, a
 //!   certificate without its key, a pause of zero.
 //! * `host:port` does not inherit the database of the first URL, so such a list is refused.
 //! * `REDLOCK_NODES` may be in quotes, in brackets as Helm prints a list, or a JSON array.
+//! * A list of nodes may end with one comma. Any other empty item is an error, because it may be a
+//!   node whose variable is not set.
 //! * After an `etcd://` or `zookeeper://` URL in `REDLOCK_NODES`, a part without a scheme is
 //!   another member of that ensemble.
 //! * `REDLOCK_MAX_EXPIRATION` lowers a longer `expiration` to its value.
@@ -39,13 +42,50 @@
 //! * An empty variable is an error, except for `REDLOCK_USERNAME`, `REDLOCK_PASSWORD_FILE` and
 //!   `REDLOCK_CA_FILE`. The first two are ignored with a warning if they do not apply.
 //! * A variable that is not read, such as `REDLOCK_TTL`, causes a warning, unless it is
-//!   [refused](#values-that-are-refused).
+//!   [refused](#damaged-values).
 //! * A host that looks like a port, as in `HOST:7001,7002`, or like the `null` of a template causes
 //!   a warning. So does a prefix that ends with a separator. These do not stop a strict client.
 //! * If one node of a list has TLS, a server without TLS must reply in plain text before it gets
 //!   its password. That applies to every store and for sentinels. A list without any TLS sends the
 //!   password immediately.
 //! * A program that names the file itself can pass a password from elsewhere with a [`Reader`].
+//!   So can one that has [`Config`] as a field of its own settings.
+//! * [`Config`] cannot be serialized, because it holds secrets. Errors never show a password.
+//! * A store whose cargo feature is not enabled is an error.
+//!
+//! # Details of the keys
+//! * `prefix`: the prefix `a` with the name `b:c` gives the same key as `a:b` with the name `c`.
+//! * `acquireInterval`: a waiter that polls can need about 50 attempts if another process keeps the
+//!   lock busy.
+//! * `takeoverDelay`: together with `expiration`, it can last 365 days, 30 days on memcached, and
+//!   on ZooKeeper as long as a session allows.
+//! * `caFile`: a server whose own certificate is in the file is trusted under any name, until the
+//!   certificate expires. Certificates must be X.509 version 3. ZooKeeper always verifies issuer
+//!   and name. For a `zookeepers://` URL, the file comes from `REDLOCK_CA_FILE` or the builder's
+//!   `tls`.
+//! * `allowEviction`: a full server also evicts the restart guard's marker, which causes
+//!   quarantines unless the guard is off.
+//! * The keys for logins and TLS in `[lock.redlock]` are an error if no node is Redis. So are the
+//!   keys for TLS, if another store has a password and no TLS.
+//! * While `REDLOCK_CA_FILE` is set, a node without TLS is an error, even with `Locks::from_toml`.
+//!
+//! # Damaged values
+//! A client with one of these values does not start. The command exits with 78, or with 64 for a
+//! name. Correcting the value moves the locks, so first stop every client that has it.
+//!
+//! | setting | refused |
+//! |---|---|
+//! | a prefix, a directory, or a name in `redlock run` and `elect` | A line break, surrounding white space or quotes, `${`, `$(`, `{{ }}` or `%NAME%` |
+//! | a prefix or a directory | Also a segment `$NAME`, a character that is invisible or only resembles ASCII, and the values `null`, `undefined`, `none` and `nil` |
+//! | a directory | Also a leading `~` |
+//! | a name in `redlock run` and `elect` | Also a leading `./` or `../`, because another spelling of the path would be another lock |
+//!
+//! If a directory really has such a name, reach it through a symbolic link. The library, `status`,
+//! `observe`, `revoke` and `reset` accept every name.
+//!
+//! The command and [`Config::from_env`] also refuse `REDLOCK_` followed by `PREFIX`, `DB`,
+//! `DIRECTORY`, `ADDRS`, `MASTER_NAME`, `TAKEOVER_DELAY`, `MAX_TTL` or `TLS`. These variables are
+//! not read, so unset or rename them.
 //!
 //! The rest of this page is `docs/configuration.md`.
 //!

@@ -26,6 +26,7 @@
 pub mod cancellation;
 pub mod errors;
 pub mod observability;
+pub mod other_libraries;
 pub mod platforms;
 pub mod stores;
 pub mod threads;

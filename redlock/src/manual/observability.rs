@@ -44,8 +44,29 @@
 //! metrics have no measurable overhead.
 //!
 //! Owner tokens, passwords and URLs never appear. Lock names appear only in events and spans, never
-//! in metrics. `docs/monitoring.md` lists the metrics, warnings and errors. The other events and
-//! the spans are [below](#info-and-debug-events).
+//! in metrics. `docs/monitoring.md` lists the metrics, and the events for operators. The other
+//! events and the spans are [below](#further-events).
+//!
+//! # Details of the metrics
+//! * **`redlock_acquire_seconds`:** `busy` includes a wait limit that was too short for a reply,
+//!   whose error is `Unavailable`. `unavailable` includes the startup of `redlock run`. `failed`
+//!   counts calls after a shutdown or without random numbers, and `cancelled` dropped futures.
+//! * **`redlock_throttled_waiters`:** its acquisitions count in `redlock_waiters` too.
+//! * **`redlock_losses_total`:** `expired` includes work or a command that stopped in time because
+//!   renewals failed, unless it was a leader's.
+//! * **`redlock_renewal_seconds`:** `released` means that the guard was dropped meanwhile.
+//! * **`redlock_votes_total`:** `not_ready` also counts a healthy node while too few others reply
+//!   to compare its clock.
+//! * **`redlock_node_faults`:** a client with Redis or memcached checks every 15 s, and every 5 s
+//!   during a fault.
+//! * **`redlock_election_ends_total`:** a stalled leader that stops in time counts as `resigned`.
+//!
+//! A killed command leaves its last gauges in its `--metrics-file` until it runs again. So the
+//! alerts `RedlockNoLeader` and `RedlockSeveralLeaders` ignore a file whose
+//! `redlock_file_timestamp_seconds` has not changed for a minute. That gauge advances every 5 s.
+//! The alerts on lost locks, failed calls and lost leaderships catch a failure in a new file's
+//! first run only if Prometheus scraped the exporter five minutes earlier. A full or broken disk
+//! causes a warning, and a wrong path causes exit code 78.
 //!
 //! # A log that stalls
 //! A full pipe or a stuck disk can stall a subscriber whose writer blocks. While it stalls or
@@ -63,6 +84,8 @@
 //! `docs/runbook.md` says what to do about each `reason`. A warning begins and ends within a
 //! minute, or after five minutes if the value is close to its threshold.
 //!
+//! * **Certificates:** those of CAs and of ZooKeeper are not checked. A host name or load balancer
+//!   shows only one server's certificate, so list every member.
 //! * **`certificate`:** after a renewal, the warning can last another hour if the server keeps its
 //!   connections. If you remove the server, it can last 2.5 hours.
 //! * **`memory` on Redis:** the warning applies to a server that does not evict, or whose policy is

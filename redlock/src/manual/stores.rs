@@ -19,7 +19,18 @@
 //!
 //! With a TTL below 1 s, ordinary pauses lose locks. Going below 100 ms gains nothing.
 //!
-//! # Redis 6.0
+//! # Redis
+//! * With many lock names, set `tracking-table-max-keys 100000`, or more if clients wait for more
+//!   names at once. Redis can remember a name after its waiters have left, and the default limit
+//!   allows about 160 MB of them.
+//! * Without the permission `+client|id`, each wake-up connection leaves an `ACL LOG` entry.
+//! * With TLS, a server at its `maxclients` closes new connections without giving a reason, so
+//!   clients report "TLS failed". Check `rejected_connections` in its `INFO`.
+//!
+//! # Redis 6
+//! A missing permission fails the first request that needs it, instead of `build`. Without
+//! `+config|get`, a backup can cause a quarantine or `ACL LOG` entries.
+//!
 //! The ACL rule in `docs/configuration.md` is the same on every version, but on Redis 6.0:
 //!
 //! * Wake-ups need `+hello`, as on early releases of 6.2. `redlock doctor --try` shows whether they
@@ -28,9 +39,29 @@
 //!   `+@all`.
 //! * Sentinels have no users, so set only `sentinelPassword`.
 //!
+//! # Sentinel
+//! * After a planned failover with `min-replicas-to-write`, locks pause until a replica has copied
+//!   the new master's data, so fail over only while two replicas are in sync. Set
+//!   `repl-diskless-sync-delay 0`, because Redis 7 otherwise waits 5 s before that copy. If the
+//!   servers hold much other data, leaders need a longer TTL.
+//! * With `min-replicas-to-write 1`, a master that loses its last replica cannot grant or renew
+//!   locks until one returns. Callers and candidates keep waiting.
+//! * When a replica fails, new locks can wait for about a second, or for up to 10 s behind a proxy.
+//!   If a leader's settings leave too little time for that, the client logs the warning "settings
+//!   conflict".
+//! * While the sentinels are down, the replicas confirm the master. That needs the master and the
+//!   sentinels to list the same addresses for them, or names for those. A TTL close to
+//!   `maxExpiration` also needs the permission `+wait`.
+//!
 //! # etcd
-//! Recent releases show their version and size only to root. For any other user, `redlock doctor`
-//! reports both as unknown.
+//! * Recent releases show their version and size only to root. For any other user, `redlock doctor`
+//!   reports both as unknown.
+//! * etcd rejects logins before `etcdctl auth enable`. If it closes every new connection, it may
+//!   require a client certificate that it trusts (`certFile`, `keyFile`).
+//! * It lengthens a short TTL to one and a half election timeouts, rounded up to seconds. With an
+//!   election timeout of 5 s, a lock of 3 s stays for 8 s.
+//! * It has one password per user. To change it, replace the clients' file first, and then
+//!   immediately change the password.
 //!
 //! # ZooKeeper
 //! A session lasts for `sessionTimeout` or the servers' `maxSessionTimeout`, whichever is shorter.
@@ -41,9 +72,36 @@
 //! times the node timeout: 5 s and 20 s for flushes of 0.8 s. ZooKeeper's command `mntr` reports
 //! the slowest flush as `zk_max_fsynctime`, in milliseconds.
 //!
+//! Set `maxClientCnxns` to twice the number of clients on one machine, or more. The default is 60
+//! per IP address, and a client can keep two connections after a failure.
+//!
+//! The login uses the `digest` scheme, so the servers must not require SASL. That scheme ties the
+//! permissions of znodes to the password. To change it, stop the clients, and update the ACLs below
+//! the prefix.
+//!
+//! # A directory
+//! | error | cause | what to do |
+//! |---|---|---|
+//! | permission denied, for some names | Files belong to another user, such as root | Run `redlock doctor` as the clients' user. It prints the command that corrects them |
+//! | a symbolic link | Links inside the directory are refused. Root also refuses a user's link *to* a directory of another owner | Replace the link, or give root the real path |
+//! | "processes with another clock" | Their time namespace has other offsets | Give all containers the same offsets, or use another store |
+//! | "a timestamp in the future", on macOS | The record dates from before a reboot | Stop all clients, and remove the folder `clock-any-0` from the directory |
+//!
+//! A client that needs space removes some files of released locks. Each `--local` user has a
+//! separate directory, and cleans up only that one. To enlarge a tmpfs, use
+//! `mount -o remount,size=50m,nr_inodes=50k /run/lock`.
+//!
+//! # Faults of the network
+//! * **DNS is down.** Only running clients can connect, using the last known addresses. If their
+//!   `/etc/nsswitch.conf` has `hosts: files dns myhostname`, as on RHEL, change it to
+//!   `files myhostname dns`. Otherwise an outage looks like a deleted name.
+//! * **A server seems frozen to some clients only.** Check the MTU on their route. A path that
+//!   drops large packets still accepts connections.
+//!
 //! # TLS providers
-//! "TLS providers" in `docs/configuration.md` explains how to choose a cargo feature. The stores'
-//! client libraries compile in these providers:
+//! "TLS providers" in `docs/configuration.md` explains how to choose a cargo feature.
+//! `rustls::ClientConfig::builder()` panics if two providers are compiled in and none is installed
+//! with `CryptoProvider::install_default`. The stores' client libraries compile in these providers:
 //!
 //! | nodes | `tls` | `tls-aws-lc-rs` | `tls-no-provider` |
 //! |---|---|---|---|

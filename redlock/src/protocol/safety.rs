@@ -1,8 +1,8 @@
 //! The audit guide, and the pure rules that prevent two holders.
 //!
-//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and
-//! `docs/guarantees.md` lists their assumptions. Read the modules in the order of this table. The
-//! [parent module](super) defines the terms.
+//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs and their
+//! assumptions. Read the modules in the order of this table. The [parent module](super) defines the
+//! terms.
 //!
 //! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the
 //! scenarios in the same table row fail on real servers. `cargo chaos mutants` shows which one. The

@@ -1,11 +1,11 @@
 //! The exemptions from absolute limits, and the cells that are stated as unsafe.
 //!
-//! Each entry quotes the page that tells users about it. A test checks the quotes.
+//! Each entry quotes the sentence of the manual that states it. A test checks the quotes.
 
 use crate::cell::Cell;
 use crate::figures::Figure;
 
-/// The absolute limits that a cell need not keep, each with a quote from `docs/guarantees.md`.
+/// The absolute limits that a cell need not keep, each with a quote from `docs/protocol.md`.
 /// The cause must lie in the store itself, or in safety.
 const EXEMPTIONS: &[(&str, Figure, &str)] = &[
     ("sentinel/killed", Figure::LeadersStopped, SLOW_FAILOVER),
@@ -21,7 +21,7 @@ const SLOW_ELECTION: &str = "ZooKeeper takes 10 s by default to replace a leader
 const SLOW_FAILOVER: &str =
     "Sentinel and Cluster need more than 2 s to replace a master that has died or hangs";
 
-/// The cells that may have two holders, each with a quote from `docs/guarantees.md`.
+/// The cells that may have two holders, each with a quote from `docs/protocol.md`.
 const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("one-redis/killed", "A client without the guard"),
     ("one-memcached/killed", "A client without the guard"),
@@ -62,9 +62,9 @@ mod tests {
     }
 
     #[test]
-    fn exemptions_stand_in_the_guarantees() {
+    fn exemptions_are_documented() {
         for (cell, _, quote) in EXEMPTIONS {
-            assert_documented(cell, "docs/guarantees.md", quote);
+            assert_documented(cell, "docs/protocol.md", quote);
         }
     }
 
@@ -80,13 +80,13 @@ mod tests {
             cautious.ttl.as_secs(),
             cautious.margin.as_secs_f64()
         );
-        assert_documented(name, "docs/elections.md", &advice);
+        assert_documented(name, "docs/choosing.md", &advice);
     }
 
     #[test]
-    fn unsafe_cells_stand_in_the_guarantees() {
+    fn unsafe_cells_are_documented() {
         for (cell, quote) in UNSAFE_CELLS {
-            assert_documented(cell, "docs/guarantees.md", quote);
+            assert_documented(cell, "docs/protocol.md", quote);
         }
     }
 }

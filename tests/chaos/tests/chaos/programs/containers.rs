@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use super::run::{PRELUDE, Run, TOOL};
 
 const WORKFLOW: &str = include_str!("../../../examples/workflow.yml");
-const MANUAL: &str = include_str!("../../../../../docs/chaos.md");
+const MANUAL: &str = include_str!("../../../README.md");
 /// The command that the manual and the errors give for `--listen`.
 const GATEWAY: &str = "ip -4 -brief address show docker0 | awk -F '[ /]+' '{print $3}'";
 

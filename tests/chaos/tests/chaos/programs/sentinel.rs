@@ -53,5 +53,5 @@ fn redlock_run_passes_a_switchover_without_the_restart_guard() {
 fn the_manual_shows_the_tested_client() {
     let client = include_str!("../../../examples/sentinel.py");
     let setup = &client[client.find("addresses =").unwrap()..client.find("ttl =").unwrap()];
-    assert!(include_str!("../../../../../docs/chaos.md").contains(setup));
+    assert!(include_str!("../../../README.md").contains(setup));
 }

@@ -28,7 +28,7 @@ enum Limit {
 }
 
 const QUOTES: [(Limit, &str); 5] = [
-    (Limit::SlowReplica, "A replica needs longer than that wait"),
+    (Limit::SlowReplica, "A replica needs longer than the wait above"),
     (Limit::LostLink, "A replica runs, but has lost its link"),
     (Limit::SilentLeader, "At least one sentinel does not reply either"),
     (Limit::RefusingLeader, "the sentinel that leads the failover refuses connections"),
@@ -326,10 +326,7 @@ fn explore(protections: &Protections) -> Result<BTreeSet<Limit>, Vec<Event>> {
 fn every_order_is_safe_or_refused_or_a_stated_limit() {
     let limits = explore(&Protections::default()).expect("an unprotected renewal counts after these events");
 
-    let manual = concat!(
-        include_str!("../../../../../docs/sentinel.md"),
-        include_str!("../../../../../docs/protocol.md"),
-    );
+    let manual = include_str!("../../../../../docs/protocol.md");
     for (limit, quote) in QUOTES {
         assert!(limits.contains(&limit), "no order needs {limit:?}");
         assert!(manual.contains(quote), "the manual does not state {limit:?}");
