@@ -1,6 +1,7 @@
 //! The manual, the library's layers and the traits of its public types. These tests need no server.
 
 mod audit_guide;
+mod changelog;
 mod citations;
 mod command_layers;
 mod layers;
