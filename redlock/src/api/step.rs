@@ -189,8 +189,8 @@ impl Held {
         error
     }
 
-    /// The lease that logs and counts the steps.
-    fn first_lease(&self) -> &Lease {
+    /// The lease of the first group. It logs and counts for all of them.
+    pub(super) fn first_lease(&self) -> &Lease {
         &self.holds[0].lease
     }
 }
@@ -260,7 +260,7 @@ impl Step {
 impl Drop for Step {
     fn drop(&mut self) {
         // After a fork the step belongs to the parent.
-        if self.working.is_none() || self.held.first_lease().is_forked() {
+        if self.working.is_none() || self.held.is_forked() {
             return;
         }
 

@@ -25,7 +25,7 @@ impl Held {
 
     /// Whether this is a forked child, which must not take any mutex that the parent's threads use.
     pub(crate) fn is_forked(&self) -> bool {
-        self.holds[0].lease.is_forked()
+        self.first_lease().is_forked()
     }
 
     pub(crate) fn stop_margin(&self) -> Duration {
@@ -34,12 +34,12 @@ impl Held {
 
     /// Whether the holder has said that its work was interrupted, or may still take effect.
     pub(crate) fn is_interrupted(&self) -> bool {
-        self.holds[0].lease.inspect(|machine, _| machine.is_interrupted())
+        self.first_lease().inspect(|machine, _| machine.is_interrupted())
     }
 
     /// The grace and its end, once the leader must step down.
     pub(crate) fn grace_end(&self) -> Option<(Grace, Instant)> {
-        self.holds[0].lease.inspect(LeaseMachine::grace_end)
+        self.first_lease().inspect(LeaseMachine::grace_end)
     }
 
     /// As [`stop_requested`](Held::stop_requested), but without giving the work time to clean up.
@@ -56,7 +56,7 @@ impl Held {
     /// released, because its work is still running. This spawns a task, which ends with the hold.
     pub(crate) fn stall_after_grace(&self, report: impl FnOnce() + Send + 'static) {
         let hold = self.holds[0].clone();
-        self.holds[0].lease.env().spawn(Box::pin(async move {
+        self.first_lease().env().spawn(Box::pin(async move {
             tokio::select! {
                 biased;
                 _ = hold.lost() => return,

@@ -220,7 +220,8 @@ fn end_of_countdown(interval: usize, nodes: impl Fn(u64) -> Snapshot) -> Option<
     let mut countdown = Countdown::new(3, MAX_TTL, DriftFactor::DEFAULT, Protections::default());
 
     (0..200).step_by(interval).find(|&second| {
-        let (snapshot, now) = (nodes(second), NOW + Duration::from_secs(second));
+        let snapshot = nodes(second);
+        let now = NOW + Duration::from_secs(second);
         revocation.observe(&snapshot, now, MAX_TTL);
         countdown.observe(&revocation, &snapshot, &(now..now));
         countdown.is_over()

@@ -48,7 +48,8 @@ fn heartbeats_keep_a_leader() {
 #[test]
 fn the_next_leader_begins_after_a_stalled_term() {
     let world = World::new(5);
-    let (stuck, next) = (candidate(&world), world.process());
+    let stuck = candidate(&world);
+    let next = world.process();
     let leadership = world.campaign(&stuck);
     let began = world.sim.now();
     assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Stalled);
@@ -72,7 +73,8 @@ fn nothing_revives_a_stalled_term() {
     while leadership.is_valid() {
         leadership.heartbeat();
         assert!(matches!(process.election.health(), Health::Stalled { .. }));
-        let (verified, proclaimed) = (leadership.extend(), leadership.proclaim("here"));
+        let verified = leadership.extend();
+        let proclaimed = leadership.proclaim("here");
         assert!(matches!(world.sim.block_on(verified), Err(ExtendError::Lost(LostReason::Stalled))));
         assert!(matches!(world.sim.block_on(proclaimed), Err(ProclaimError::Extend(_))));
         world.sim.advance(100 * MS);

@@ -55,7 +55,8 @@ fn observer_sees_leaders_values_and_vacancies() {
 #[test]
 fn disconnected_observer_names_no_leader() {
     let world = World::new(5);
-    let (one, other) = (world.process(), world.process());
+    let one = world.process();
+    let other = world.process();
     let leadership = world.campaign(&one);
     let mut observer = other.election.observe().unwrap();
     assert!(matches!(next(&world, &mut observer), Observation::Leader(_)));
@@ -76,7 +77,8 @@ fn disconnected_observer_names_no_leader() {
 #[test]
 fn plain_lock_holder_is_no_leader() {
     let world = World::new(5);
-    let (one, other) = (world.process(), world.process());
+    let one = world.process();
+    let other = world.process();
     let lock = one.locks.lock(NAME).description("leads me epoch rev");
     let _guard = world.sim.block_on(lock.acquire()).unwrap();
     assert_eq!(world.sim.block_on(other.election.leader()).unwrap(), None);
@@ -88,7 +90,8 @@ fn plain_lock_holder_is_no_leader() {
 fn observer_does_not_await_an_irrelevant_hung_node() {
     let world = World::new(5);
     let patient = || world.process_with(|builder| builder.node_timeout(TTL), |election| election);
-    let (one, other) = (world.process(), patient());
+    let one = world.process();
+    let other = patient();
     let mut leadership = world.campaign(&one);
     other.links.iter().take(2).for_each(|link| link.set(Fault::drop_request()));
     let since = world.sim.now();
@@ -107,7 +110,8 @@ fn observer_does_not_await_an_irrelevant_hung_node() {
 #[test]
 fn proclaimed_value_never_reverts() {
     let world = World::new(5);
-    let (one, other) = (world.process(), world.process());
+    let one = world.process();
+    let other = world.process();
     let leadership = world.campaign(&one);
     world.sim.block_on(leadership.proclaim("first")).unwrap();
     world.sim.advance(10 * MS);
@@ -131,7 +135,8 @@ fn proclaimed_value_never_reverts() {
 #[test]
 fn description_of_a_term_keeps_the_leaders_record() {
     let world = World::new(3);
-    let (one, other) = (world.process(), world.process());
+    let one = world.process();
+    let other = world.process();
     let leadership = world.campaign(&one);
     world.sim.block_on(leadership.proclaim("http://one")).unwrap();
 
@@ -157,7 +162,8 @@ fn description_of_a_term_keeps_the_leaders_record() {
 #[test]
 fn a_leader_whose_announcement_was_lost_is_reported_as_unknown() {
     let world = World::new(5);
-    let (one, other) = (world.process(), world.process());
+    let one = world.process();
+    let other = world.process();
     one.links.iter().for_each(|link| link.next(Op::Extend, Fault::refuse()));
     let leadership = world.campaign(&one);
     let error = world.sim.block_on(other.election.leader()).unwrap_err();
