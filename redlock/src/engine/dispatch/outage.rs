@@ -69,6 +69,17 @@ impl Dispatcher {
         self.state().flow.dead_at(nodes)
     }
 
+    /// The error that a request to this node is likely to end with, if it keeps timing out.
+    pub(crate) fn expected_timeout(&self, node: usize, node_timeout: Duration) -> Option<NodeError> {
+        let now = self.env.now();
+        let state = self.state();
+        if !state.flow.keeps_timing_out(node, node_timeout, now) {
+            return None;
+        }
+
+        state.errors[node].clone()
+    }
+
     /// Whether the node's latest request has failed, or it has stopped replying.
     pub(crate) fn is_down(&self, node: usize) -> bool {
         self.state().flow.link(node) != Link::Replying

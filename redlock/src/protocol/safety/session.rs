@@ -98,6 +98,13 @@ pub(crate) struct VoteEvent {
     pub(crate) key_effect: Option<KeyEffect>,
 }
 
+impl VoteEvent {
+    /// An unknown vote for a node whose request is still open. It can only make a round fail.
+    pub(crate) fn missing(round: RoundId, node: usize) -> Self {
+        Self { round, node, vote: None, counter: None, is_writers_counter: false, key_effect: None }
+    }
+}
+
 impl LockSession {
     pub(crate) fn new(quorum: Quorum, protections: Protections) -> Self {
         Self {

@@ -112,6 +112,8 @@ struct NodeFlow<T> {
     replied_at: Instant,
     /// The send time of the first request that timed out after the latest reply.
     unanswered_at: Option<Instant>,
+    /// When a request last timed out while the node was silent.
+    timed_out_at: Instant,
     /// When the node last replied after an unusually long silence with requests outstanding.
     gap_ended_at: Instant,
     /// The latest unusually long silence of the node. The range is empty if that silence closely
@@ -287,6 +289,19 @@ impl<T> Flow<T> {
         self.nodes[node].link
     }
 
+    /// Whether the node's next reply is not worth waiting for, because a request has just timed out
+    /// there, and nothing was answered since.
+    ///
+    /// An older timeout says little about the next request. During an outage this is never true,
+    /// because no round can succeed unless such a node returns.
+    pub(crate) fn keeps_timing_out(&self, node: usize, node_timeout: Duration, now: Instant) -> bool {
+        let NodeFlow { link, timed_out_at, .. } = self.nodes[node];
+
+        // The next timeout is a pause and another node timeout away.
+        let is_recent = now.saturating_since(timed_out_at) <= node_timeout.saturating_mul(2);
+        link == Link::Silent && is_recent && !self.has_outage()
+    }
+
     pub(crate) fn has_replied_since(&self, node: usize, since: Instant) -> bool {
         self.nodes[node].link == Link::Replying && self.nodes[node].replied_at >= since
     }
@@ -381,6 +396,7 @@ impl<T> NodeFlow<T> {
             link: Link::Replying,
             replied_at: never,
             unanswered_at: None,
+            timed_out_at: never,
             gap_ended_at: never,
             stall: never..never,
             abstains_until: never,
@@ -436,6 +452,7 @@ impl<T> NodeFlow<T> {
         self.outbox.window.on_silence(sent, in_flight);
         if now.nanos_since(self.replied_at) >= self.outbox.window.timeout() / 2 {
             self.link = Link::Silent;
+            self.timed_out_at = now;
             self.outbox.drop_releases(dropped);
         }
     }

@@ -154,8 +154,10 @@ impl Lease {
             key_effect,
         };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
+        let mut is_split = false;
         let is_late = self.handle_with(Event::Vote(vote), |inner, _| {
             inner.publish(topic, node, NodeVote::of(reply.map(Validated::into_inner)));
+            is_split = !is_extension && inner.is_split(round);
             inner.machine.session().is_closing()
         });
 
@@ -163,6 +165,35 @@ impl Lease {
         // to watch on this node.
         if is_late {
             self.changed.notify_waiters();
+        } else if is_split {
+            self.end_split_round(round);
+        }
+    }
+
+    /// Ends a split round if it only waits for nodes that keep timing out.
+    ///
+    /// Otherwise the round would keep its keys until that timeout, and block every contender, so
+    /// that a slow node cost far more than a dead one. The missing votes count as unknown. Their
+    /// requests stay in the session's account, so a late grant is still released.
+    #[cold]
+    fn end_split_round(self: &Arc<Self>, round: RoundId) {
+        let missing: Vec<usize> = {
+            let inner = self.inner();
+            let nodes = 0..self.driver.nodes().len();
+            nodes.filter(|&node| matches!(inner.late_vote(node), NodeVote::Pending)).collect()
+        };
+
+        let dispatcher = &self.driver.dispatcher;
+        let timeout_of = |node| Some((node, dispatcher.expected_timeout(node, self.node_timeout)?));
+        let Some(timeouts) = missing.into_iter().map(timeout_of).collect::<Option<Vec<_>>>() else { return };
+
+        for (node, error) in timeouts {
+            self.handle_with(Event::Vote(VoteEvent::missing(round, node)), |inner, _| {
+                // The real vote may have arrived on another thread.
+                if matches!(inner.late_vote(node), NodeVote::Pending) {
+                    inner.publish(Topic::Acquire(round), node, NodeVote::Failed(error));
+                }
+            });
         }
     }
 

@@ -5,12 +5,13 @@ use std::task::{Poll, Waker};
 
 use smallvec::SmallVec;
 
+use super::acquire::acquire_vote;
 use super::{Inner, Lease};
 use crate::engine::fleet::report::NodeVote;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::safety::session::{Conclusion, RoundId};
-use crate::protocol::{NodeMask, ReleaseOutcome};
+use crate::protocol::{AcquireVote, NodeMask, ReleaseOutcome};
 
 /// The subject of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +78,18 @@ impl Inner {
         if let Some(subscriber) = self.subscriber_of(topic) {
             subscriber.replies.record(node, vote);
         }
+    }
+
+    /// Whether some nodes have granted an acquire, and others have refused it because of another
+    /// caller.
+    pub(super) fn is_split(&mut self, round: RoundId) -> bool {
+        let Some(Subscriber { replies, .. }) = self.subscriber_of(Topic::Acquire(round)) else {
+            return false;
+        };
+        let is_contention =
+            |vote| matches!(acquire_vote(vote), AcquireVote::Held { .. } | AcquireVote::Queued);
+
+        replies.others.iter().any(|(_, vote)| is_contention(vote)) && replies.granted.len() > 0
     }
 
     fn subscriber_of(&mut self, topic: Topic) -> Option<&mut Subscriber> {

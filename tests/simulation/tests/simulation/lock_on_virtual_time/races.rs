@@ -82,3 +82,55 @@ fn a_holder_whose_node_is_down_is_busy_within_a_second() {
     client.links[2].set(Fault::refuse());
     assert!(world.within(SECOND, client.locks.lock("a").try_acquire()).unwrap().is_none());
 }
+
+/// The grants that six clients get in 10 s if they take turns at one lock, and the last of three
+/// nodes has this fault.
+fn grants_beside(fault: &Fault, has_queue: bool) -> u32 {
+    let world = World::new(3);
+    let client = |index: usize| {
+        let client = world.client_with(|builder| builder.wait_queue(has_queue));
+        client.meets(&Fault::delay(10 * MS, 10 * MS));
+        client.links[index % 2].set(Fault::delay(MS, MS));
+        client.links[2].set(fault.clone());
+        client
+    };
+    let clients: Vec<_> = (0..6).map(client).collect();
+
+    let start = world.sim.now();
+    let take_turns = async |client: &Client| {
+        let mut grants = 0;
+        while world.since(start) < 10 * SECOND {
+            let guard = client.locks.lock("a").acquire().await.unwrap();
+            grants += u32::from(world.since(start) < 10 * SECOND);
+            world.sim.sleep(20 * MS).await;
+            drop(guard);
+            world.sim.sleep(20 * MS).await;
+        }
+        grants
+    };
+    world.within(HOUR, join_all(clients.iter().map(take_turns))).into_iter().sum()
+}
+
+#[test]
+fn contenders_keep_most_of_their_grants_beside_a_slow_node() {
+    for has_queue in [false, true] {
+        let beside_dead = grants_beside(&Fault::refuse(), has_queue);
+        let beside_slow = grants_beside(&Fault::delay(400 * MS, 400 * MS), has_queue);
+        assert!(beside_slow * 2 > beside_dead, "{beside_slow} of {beside_dead}, wait queue: {has_queue}");
+    }
+}
+
+#[test]
+fn split_round_waits_for_a_node_that_timed_out_long_ago() {
+    let world = World::new(3);
+    let client = world.client();
+    client.links[2].set(Fault::drop_request());
+    let _guard = world.acquire(&client, "b", 30 * SECOND);
+    world.sim.block_on(world.sim.sleep(2 * SECOND));
+
+    client.links[2].set(Fault::delay(50 * MS, 50 * MS));
+    world.occupy(0, 30 * SECOND);
+    let before = client.arrivals(Op::Acquire).len();
+    assert!(world.within(SECOND, client.locks.lock("a").try_acquire()).unwrap().is_some());
+    assert_eq!(client.arrivals(Op::Acquire).len() - before, 3);
+}
