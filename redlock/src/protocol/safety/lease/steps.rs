@@ -217,6 +217,11 @@ impl LeaseMachine {
     /// Ends the hold but not the lease, if its keys must be released later and not now. Otherwise
     /// returns `Refused`, and the hold ends as usual.
     pub(super) fn delay_release(&mut self, now: Instant) -> Outcome {
+        // Nobody has worked under a lease that no caller has received.
+        if !self.is_delivered() {
+            return Outcome::Refused;
+        }
+
         self.end_work(false, now);
 
         // Within the minimum hold time, keys are usually left to expire. Long ones would block

@@ -205,6 +205,20 @@ fn work_token_keeps_the_other_group_after_a_loss() {
     assert_eq!(world.holders("a"), 0);
 }
 
+#[test]
+fn failed_call_releases_a_lock_in_two_groups_within_its_margin() {
+    let world = World::new(2);
+    let groups = changing_groups(&client_of(&world, 0), &client_of(&world, 1));
+    world.occupy_name(0, "b", HOUR);
+    world.occupy_name(1, "b", HOUR);
+
+    let lock = |name| groups.lock(name).ttl(4 * SECOND).renew_at_most(MS).wait_at_most(3_200 * MS);
+    assert!(world.within(HOUR, Lock::acquire_all([lock("a"), lock("b")])).unwrap_err().is_busy());
+
+    world.sim.advance(10 * MS);
+    assert_eq!(world.holders("a"), 0);
+}
+
 /// A client of one node.
 fn client_of(world: &World, node: usize) -> Locks {
     let builder = Locks::builder().env(world.sim.env()).node(Arc::clone(&world.nodes[node]) as Arc<dyn Node>);
