@@ -97,6 +97,8 @@ pub(crate) struct QueryFacts {
     pub(crate) clock: Trust,
     /// Whether the node may have lost locks that are still valid.
     pub(crate) may_have_forgotten: bool,
+    /// Set if a check found that the server evicts keys.
+    pub(crate) eviction: Option<EvictionRisk>,
 }
 
 impl Evidence {
@@ -153,6 +155,7 @@ impl Rejection {
         matches!(
             self,
             Self::Forgetful
+                | Self::Eviction(_)
                 | Self::Unjudged
                 | Self::NewFleet(_)
                 | Self::ClockMoved(_)
@@ -373,6 +376,9 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
 
     if query.may_have_forgotten {
         return Err(Rejection::Forgetful);
+    }
+    if let Some(risk) = query.eviction {
+        return Err(Rejection::Eviction(risk));
     }
 
     // Reject the reply if the node is not yet known to be a member, or if the client has just

@@ -404,8 +404,9 @@ impl QueryValidator<'_> {
             // node could have run it.
             let time = node.clock().map(|clock| clock.at(self.sent_at));
             let may_have_forgotten = validation::may_have_forgotten(seen[index].status, time);
+            let eviction = driver.checks.eviction(index).risk(self.sent_at);
 
-            let query = QueryFacts { membership, earlier_server, clock, may_have_forgotten };
+            let query = QueryFacts { membership, earlier_server, clock, may_have_forgotten, eviction };
             let facts =
                 if self.purpose == Purpose::Record { Facts::Record(query) } else { Facts::Query(query) };
             evidence.push(Evidence { server: node.incarnation().or(earlier_server), facts });

@@ -15,8 +15,13 @@ const GRANT: GrantFacts = GrantFacts {
     clock: Trust::Trusted,
     clock_too_far: None,
 };
-const QUERY: QueryFacts =
-    QueryFacts { membership: MEMBER, earlier_server: None, clock: Trust::Trusted, may_have_forgotten: false };
+const QUERY: QueryFacts = QueryFacts {
+    membership: MEMBER,
+    earlier_server: None,
+    clock: Trust::Trusted,
+    may_have_forgotten: false,
+    eviction: None,
+};
 
 fn with(facts: Facts) -> Evidence {
     Evidence { server: Some(Incarnation::new(7)), facts }
@@ -63,6 +68,12 @@ fn rejected_vote_leaves_its_server_to_another_node() {
     let good = from(7, Purpose::Vote);
     let found = results([(0, with(Facts::Grant(GrantFacts { is_checked: false, ..GRANT }))), (1, good)]);
     assert_eq!(found, [Err(Rejection::Unchecked), Ok(())]);
+}
+
+#[test]
+fn evicting_server_proves_keys_but_not_their_absence() {
+    let reply = with(Facts::Query(QueryFacts { eviction: Some(EvictionRisk::Current), ..QUERY }));
+    assert!(alone(reply).unwrap_err().keeps_keys());
 }
 
 #[test]

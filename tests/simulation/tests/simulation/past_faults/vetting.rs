@@ -46,6 +46,22 @@ fn evicted_leader_gets_no_successor_until_its_term_has_ended() {
 }
 
 #[test]
+fn evicted_lock_is_not_reported_as_free() {
+    let world = World::fresh(1);
+    let servers = world.servers(&world.nodes);
+    let [holder, observer] = [(); 2].map(|()| world.client_of(&servers, |builder| builder));
+    let _guard = world.sim.block_on(holder.lock("a").acquire()).unwrap();
+
+    servers[0].evicts.set(true);
+    assert!(!world.sim.block_on(observer.readiness()).is_ready());
+    assert_eq!(world.sim.block_on(observer.list()).unwrap_err().found.len(), 1);
+
+    world.nodes[0].evict(&LockName::new("a").unwrap());
+    let error = world.sim.block_on(observer.list()).unwrap_err();
+    assert!(error.to_string().contains("evicts locks"), "{error}");
+}
+
+#[test]
 fn node_that_disconnects_after_its_probe_is_not_ready() {
     let world = World::fresh(3);
     let servers = world.servers(&world.nodes);
