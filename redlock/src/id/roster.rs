@@ -162,6 +162,15 @@ impl Roster {
         !self.sets.is_empty() && !self.sets.values().any(|members| members.has(address))
     }
 
+    /// Whether `address` is the only address that set `other` has and set `number` lacks, and
+    /// `other` has one member more. It then belongs to the server that was added or removed.
+    pub(crate) fn is_only_in(&self, address: &str, other: u64, number: u64) -> bool {
+        let (Some(larger), Some(smaller)) = (self.set(other), self.set(number)) else { return false };
+        let extra = larger.addresses.difference(&smaller.addresses);
+
+        larger.nodes > smaller.nodes && extra.eq([&escape(address)])
+    }
+
     /// Whether a later version of this library has written this text. It must not be replaced.
     pub(crate) fn is_of_a_later_version(text: &[u8]) -> bool {
         let Some(space) = text.iter().position(|&byte| byte == b' ') else { return false };

@@ -30,7 +30,7 @@ mod strays;
 mod tests;
 
 use super::restart::{self, Action, Agreed, ConfigMismatch, NodeSets, ObservedNode};
-use crate::id::{Marker, Members, MemoryStatus, NodeSetConfig, Roster};
+use crate::id::{Marker, Members, MemoryStatus, NodeSetConfig, Roster, Stage};
 use crate::protections::Protections;
 pub(crate) use rosters::{overfull_set, pending_plan, roster_to_spread};
 pub(crate) use servers::{ServerHistory, same_server};
@@ -117,6 +117,26 @@ impl Entry<'_> {
 
     fn is_reachable(&self) -> bool {
         self.seen.status != MemoryStatus::Unknown
+    }
+
+    /// Whether the server is no member of set `number`, although its marker may serve that set.
+    fn is_outside(&self, fleet: u64, number: u64) -> bool {
+        self.copy.is_outside(fleet, number) || self.is_changed_server(fleet, number)
+    }
+
+    /// Whether an open change adds this server to set `number`, or removes it to give that set.
+    ///
+    /// Such a server forgets that it is outside if it loses its data during the change. Clients of
+    /// the other set then admit it again, with a marker that serves both sets.
+    fn is_changed_server(&self, fleet: u64, number: u64) -> bool {
+        let Some(config) = self.seen.status.marker().map(|marker| marker.node_set) else { return false };
+        let Some(roster) = self.copy.roster().filter(|roster| roster.fleet == fleet) else { return false };
+        if !matches!(config.stage, Stage::Open { .. }) {
+            return false;
+        }
+
+        let sets = [config.epoch.saturating_sub(1), config.epoch];
+        sets.contains(&number) && sets.iter().any(|&other| roster.is_only_in(self.address, other, number))
     }
 
     /// Whether the server at this address was here earlier, was replaced by another server, and has
@@ -271,7 +291,7 @@ impl RosterCheck {
         if !protections.roster() || !entry.is_reachable() {
             return false;
         }
-        if entry.copy.is_outside(self.ours.fleet, self.ours.epoch) {
+        if entry.is_outside(self.ours.fleet, self.ours.epoch) {
             return true;
         }
 

@@ -85,6 +85,21 @@ fn server_outside_the_set_is_excluded() {
 }
 
 #[test]
+fn added_server_that_was_emptied_stays_outside_the_old_set() {
+    let stage = Stage::Open { nodes: 3, quorum: 2 };
+    let open = NodeSetConfig { epoch: 1, nodes: 4, quorum: 3, stage, ..config() };
+    let states = [1, 2, 3].map(|incarnation| marked(incarnation, open, Some(1)));
+    let exclusions = |list, roster| judged(list, states, &copy(roster)).0.exclusions;
+
+    let roster = "set 0 3 a b c\nset 1 4 a b c d";
+    assert_eq!(exclusions("abd", roster), [None, None, Some(ConfigMismatch::NotInRoster { ours: 0 })]);
+    assert_eq!(exclusions("abc", roster), [None; 3]);
+
+    // Either address may be another name of a member.
+    assert_eq!(exclusions("abd", "set 0 3 a b c\nset 1 4 a b c d e"), [None; 3]);
+}
+
+#[test]
 fn unknown_spelling_is_exempt() {
     for stored in
         [copy("set 0 3 x y z"), copy("set 1 3 a b x"), RosterCopy::of(Some(b"")), RosterCopy::NotKept]
