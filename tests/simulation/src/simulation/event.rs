@@ -130,6 +130,10 @@ pub(crate) enum Event<'a> {
     FoundLost {
         hold: usize,
     },
+    /// The library refuses a step.
+    StepRefused {
+        hold: usize,
+    },
     /// The work of a leader returns an error to `keep_running`.
     WorkFailed {
         hold: usize,
@@ -290,6 +294,7 @@ impl Event<'_> {
             | Self::WorkEnds { .. }
             | Self::CutShort { .. }
             | Self::FoundLost { .. }
+            | Self::StepRefused { .. }
             | Self::WorkFailed { .. }
             | Self::Promised { .. }
             | Self::ClockSet { .. }

@@ -248,7 +248,9 @@ impl World {
             .swap_roster(Vec::new(), identity.roster.unwrap_or_default())
             .await
             .expect("a table in memory");
+        self.ledger.now().scene.fleets.is_unguarded_loss = true;
         server().mark(MarkRequest::new(marker.node_set, mark)).await.expect("a table in memory");
+        self.ledger.now().scene.fleets.is_unguarded_loss = false;
 
         // A rival gets time to come and go before the next renewal.
         self.pause(holder, self.sim.now() + validity * 3 / 4);

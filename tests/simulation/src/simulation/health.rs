@@ -18,6 +18,9 @@ pub(crate) const RECOVERY: Duration = Duration::from_millis(2_100);
 /// like a new one.
 pub(crate) const WAITER_RECOVERY: Duration = Duration::from_secs(15);
 
+/// The interval at which a process checks a server that evicts keys.
+const EVICTION_CHECKS: Duration = Duration::from_secs(5);
+
 /// The longest round trip of a connection without faults.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(30);
 
@@ -155,6 +158,11 @@ impl Scene {
     pub(crate) fn is_faultless(&self, id: usize, node: usize, since: Instant) -> bool {
         let (process, since) = (&self.processes[id], self.with_recovery(id, since));
         let (is_admitted, changed) = self.health.admitted[node];
+
+        // A process that has seen a server evict waits for the evicted locks from its next check on.
+        let eviction_wait = EVICTION_CHECKS + self.setting.longest_ttl;
+        let eviction_since = since.saturating_sub(eviction_wait).max(process.started.min(since));
+
         self.setting.tracks_health
             && !self.health.was_outvoted(node, since)
             && is_admitted
@@ -162,7 +170,7 @@ impl Scene {
             && self.had_cpu(process.client, since)
             && self.health.network_was(process.client, node, Link::Good, since)
             && self.has_right_clock(node)
-            && !self.has_evicted(node, since)
+            && !self.has_evicted(node, eviction_since)
             && (self.setting.procedures.is_empty()
                 || (self.has_steady_list(id, since)
                     && self.serves(node, &process.list)

@@ -134,7 +134,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("renewals first", Box::new(load::renewals_first)),
         ("true busy", load::true_busy()),
         ("wait limit", Box::new(load::wait_limit)),
-        ("backlog drains", Box::new(load::backlog_drains)),
+        ("backlog drains", load::backlog_drains()),
         ("available", Box::new(progress::available)),
         ("one fleet", Box::new(progress::one_fleet)),
         ("true results", queries::true_results()),

@@ -48,6 +48,7 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         }
         Event::StepDone { hold } => format!("{} ends its step", holder(*hold)),
         Event::StepAbandoned { hold, .. } => format!("{} abandons its step", holder(*hold)),
+        Event::StepRefused { hold } => format!("{} is refused a step", holder(*hold)),
         Event::FoundLost { hold } => format!("{} learns of a loss from its release", holder(*hold)),
         Event::CutShort { hold } => format!("{} has its work cut short", holder(*hold)),
         Event::LeftToExpire { hold } => format!("{} lets its lock expire", holder(*hold)),

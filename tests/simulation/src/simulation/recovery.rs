@@ -23,7 +23,7 @@ use super::health::RECOVERY;
 use super::network::Cut;
 use super::scene::Scene;
 use super::sets::{List, name_of};
-use super::workload::Process;
+use super::workload::{FailedCall, Process};
 use super::world::World;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -136,7 +136,7 @@ impl Promise<'_> {
         let serve = async |(age, process)| {
             self.serve(process).await.map_err(|what| format!("its {age} process {what}"))
         };
-        let served = try_join_all(processes.map(serve)).await?;
+        let failed = try_join_all(processes.map(serve)).await?;
         if let Some(new) = &new {
             let report = new.shut_down(SHUTDOWN_LIMIT).await;
             if report.unsettled > 0 {
@@ -145,12 +145,25 @@ impl Promise<'_> {
         }
         let has_fault = !world.ledger.now().scene.faulty[self.client].is_empty();
         world.ledger.count(if has_fault { "recovered beside a fault" } else { "recovered" });
-        match served[..] {
-            [old, new] if old < new => {
-                Err(format!("its old process serves {old} calls, and a new one {new}"))
-            }
+        match &failed[..] {
+            [old, new] if old.len() > new.len() && !self.is_at_drift_limit() => Err(format!(
+                "{} calls of its old process fail, and {} of a new one: {}",
+                old.len(),
+                new.len(),
+                old[0].error
+            )),
             _ => Ok(()),
         }
+    }
+
+    /// Whether a node's clock gains almost the whole drift allowance on the client's. Any process
+    /// then ignores that node for a while after an imprecise reading.
+    fn is_at_drift_limit(&self) -> bool {
+        let setting = &self.world.setting;
+        let client = &setting.clients[self.client];
+        let share = |&rate: &i32| f64::from(rate - client.rate_ppm) / 1e6 / client.drift_factor;
+
+        setting.node_rates.iter().any(|rate| share(rate) > 0.9)
     }
 
     /// Repeats an attempt until it succeeds. Returns its last error at the deadline.
@@ -191,9 +204,9 @@ impl Promise<'_> {
         }
     }
 
-    /// Requires a lock, a term, and the vote of every healthy node. Returns the number of calls
-    /// that are served then.
-    async fn serve(&self, process: &Arc<Process>) -> Result<usize, String> {
+    /// Requires a lock, a term, and the vote of every healthy node. Returns the calls that fail
+    /// after that.
+    async fn serve(&self, process: &Arc<Process>) -> Result<Vec<FailedCall>, String> {
         let (world, now) = (self.world, self.world.sim.now());
         // The workload may have left a key, and an entry in a wait queue. A new process watches a
         // distant clock as long.
@@ -204,7 +217,7 @@ impl Promise<'_> {
         process.lock_once(left()).await.map_err(|error| format!("gets no lock: {error}"))?;
         process.lead_once(left()).await.map_err(|error| format!("wins no election: {error}"))?;
         self.retry(deadline, async || self.check_votes(process).await).await?;
-        Ok(process.count_served_calls().await)
+        Ok(process.offer_usual_traffic().await)
     }
 
     async fn check_votes(&self, process: &Process) -> Result<(), String> {

@@ -42,6 +42,8 @@ pub(crate) struct Scene {
     pub(crate) alias: Option<(usize, usize)>,
     /// The number of requests so far that write a marker or a roster.
     pub(crate) writes: u64,
+    /// The latest time at which all clocks were set back together.
+    pub(crate) set_back: Option<Instant>,
     /// The latest time at which an address moved.
     pub(crate) moved: Option<Instant>,
     pub(crate) health: Health,
@@ -103,6 +105,7 @@ impl Scene {
             fleets: fleets::Fleets::default(),
             eviction: vec![(false, Instant::default()); nodes.len()],
             writes: 0,
+            set_back: None,
             moved: None,
             health: Health::new(clients, nodes.len(), now),
             faulty: vec![Vec::new(); clients],
@@ -269,6 +272,7 @@ impl Scene {
                 let hold = &mut self.holds[*hold];
                 hold.steps.abandon(*longest, hold.env.now());
             }
+            Event::StepRefused { hold } => self.holds[*hold].steps.was_refused = true,
             Event::WorkFailed { hold } => self.holds[*hold].has_failed = true,
             Event::TookToken { hold } => {
                 self.holds[*hold].has_token = true;

@@ -18,7 +18,7 @@ use super::health::RECOVERY;
 use super::ledger::Ledger;
 use super::operators::{Console, Procedure};
 use super::plans::{self, Dice};
-use super::scene::{Scene, time_of};
+use super::scene::{Lease, Scene, time_of};
 use super::sets::Resolver;
 use super::setting::Setting;
 use super::spy::Spy;
@@ -293,11 +293,15 @@ impl World {
         self.sim.advance(Duration::from_secs(5));
         let mut state = self.ledger.now();
 
-        // A key that stays for a takeover delay can have a TTL of a minute.
+        // A key that stays for a takeover delay can have a TTL of a minute, and so can one that was
+        // stored when all clocks were set back.
         let scene = &state.scene;
-        let holds = scene.stored_leases().filter_map(|(_, _, lease)| lease.hold);
-        let delayed = holds.filter(|&hold| scene.may_be_delayed(&scene.holds[hold])).count();
-        let keys = scene.stored().count() - delayed;
+        let may_stay = |lease: &Lease| {
+            let is_delayed = lease.hold.is_some_and(|hold| scene.may_be_delayed(&scene.holds[hold]));
+            is_delayed || scene.set_back >= Some(lease.sent)
+        };
+        let keys =
+            scene.stored().count() - scene.stored_leases().filter(|(_, _, lease)| may_stay(lease)).count();
         if keys > 0 && !state.scene.crashed.contains(&true) {
             state.violate("nothing left", format!("{keys} keys are left after all clients have ended"));
         }

@@ -48,7 +48,9 @@ pub(super) fn own_fleet() -> Rule {
     // The latest possible end of each such hold.
     let mut ends = BTreeMap::new();
     Box::new(move |scene, event| {
-        if let Event::Marked { mark: Mark::Init { .. }, .. } = event {
+        if let Event::Marked { mark: Mark::Init { .. }, .. } = event
+            && !scene.fleets.is_unguarded_loss
+        {
             for (number, hold) in scene.open_holds() {
                 let members = scene.members_of(hold.process);
                 if members.into_iter().all(|node| serves_new_fleet(scene, node, hold)) {

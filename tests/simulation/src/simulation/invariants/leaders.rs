@@ -110,11 +110,13 @@ pub(super) fn heartbeats() -> Rule {
 }
 
 /// A candidate whose work has failed leaves the election to others for half a second, by its own
-/// clock.
+/// clock. An error that follows a refused step is no failure, because it may be that refusal.
 pub(super) fn failed_work() -> Rule {
     let mut pauses = BTreeMap::new();
     Box::new(move |scene, event| {
-        if let Event::WorkFailed { hold } = event {
+        if let Event::WorkFailed { hold } = event
+            && !scene.holds[*hold].steps.was_refused
+        {
             let hold = &scene.holds[*hold];
             pauses.insert(hold.call, hold.env.now() + Duration::from_millis(500));
         }

@@ -1,10 +1,11 @@
 //! Promises that also hold while nodes are saturated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use redlock::LockName;
 use redlock::node::QueuePlace;
+use redlock::testing::faulty::Op;
 
 use super::effects::RETRY_TIME;
 use super::progress::unintended_loss;
@@ -141,7 +142,24 @@ fn rounds_after_wait(request: &Request) -> u32 {
 }
 
 /// The requests of a burst stop arriving soon after its end.
-pub(super) fn backlog_drains(scene: &Scene, event: &Event<'_>) -> Verdict {
+///
+/// An extension that may create a key can run until the end of the validity. If its reply is late,
+/// the release is repeated until then.
+pub(super) fn backlog_drains() -> Rule {
+    let mut restored = HashSet::new();
+    Box::new(move |scene, event| match event {
+        Event::Asked(asked) if asked.op == Op::Extend => {
+            if scene.leases.get(&asked.owner).is_some_and(|lease| !lease.granted_by.contains(&asked.node)) {
+                restored.insert((asked.node, asked.owner));
+            }
+            Ok(())
+        }
+        Event::Released { node, owner, was_held: false, .. } if restored.contains(&(*node, *owner)) => Ok(()),
+        _ => is_no_late_request(scene, event),
+    })
+}
+
+fn is_no_late_request(scene: &Scene, event: &Event<'_>) -> Verdict {
     let (node, name, owner) = match event {
         Event::Ran(ran) => (ran.node, &ran.name, ran.owner),
         Event::Released { node, name, owner, .. } => (*node, *name, *owner),

@@ -22,10 +22,28 @@ pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
 
     let Some(target) = scene.request_of(hold).queue() else { return Ok(()) };
     let mut waiters = scene.waiters(hold.process, target);
-    match waiters.find(|(number, call)| *number < hold.call && has_time(scene, call)) {
+    let is_passed = |call| has_time(scene, call) && !is_extending_permit(scene, call, hold);
+    match waiters.find(|(number, call)| *number < hold.call && is_passed(call)) {
         Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),
         None => Ok(()),
     }
+}
+
+/// Whether the call was granted another permit before this hold was, and may still be extending it
+/// for its minimum hold time.
+fn is_extending_permit(scene: &Scene, call: &Call, hold: &Hold) -> bool {
+    if call.request().is_none_or(|request| request.at_least.is_zero()) {
+        return false;
+    }
+
+    let earlier = call.began..=scene.leases[&hold.owner].sent;
+    scene.stored_leases().any(|(_, _, lease)| {
+        let is_undelivered = lease.hold.is_none() && lease.granted_by.len() >= scene.quorum_of(call.process);
+        is_undelivered
+            && lease.process == call.process
+            && call.wants(&lease.name)
+            && earlier.contains(&lease.sent)
+    })
 }
 
 /// Processes in the wait queue of the nodes are served by priority, and equals in the order of

@@ -187,7 +187,15 @@ fn is_blocked(scene: &Scene, target: &Target, key: &LockName) -> bool {
 /// Whether the call should by now have taken a key that has been free since then.
 fn has_idled_too_long(scene: &Scene, call: &Call, target: &Target, key: &LockName, since: Instant) -> bool {
     let idle = scene.now.saturating_since(since);
-    let limit = idle_limit(scene, call);
+    let limit = idle_limit(scene, call, target);
+    if idle <= limit {
+        return false;
+    }
+
+    // The callers ahead of it in its process have each needed a round for another permit.
+    let is_ahead =
+        |hold: &&Hold| hold.process == call.process && hold.acquired > since && call.wants(&hold.name);
+    let limit = limit + scene.holds.iter().filter(is_ahead).count() as u32 * MAX_ROUND_TRIP;
     if idle <= limit {
         return false;
     }
@@ -206,7 +214,7 @@ fn has_idled_too_long(scene: &Scene, call: &Call, target: &Target, key: &LockNam
     scene.has_healthy_quorum(call.process, scene.faults_count_from(call))
 }
 
-fn idle_limit(scene: &Scene, call: &Call) -> Duration {
+fn idle_limit(scene: &Scene, call: &Call, target: &Target) -> Duration {
     let client = &scene.setting.clients[call.client];
     let is_queued = scene.setting.tells && client.wait_queue;
     let limit = if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
@@ -217,9 +225,10 @@ fn idle_limit(scene: &Scene, call: &Call) -> Duration {
         return limit;
     }
 
-    // With few rounds at a time, each other call of the process can take a turn in between.
+    // With few rounds at a time, each other call of the process can take a turn in between, and the
+    // slots of a semaphore are inspected one after another.
     let others = scene.open_calls().filter(|(_, other)| other.process == call.process).count() - 1;
-    limit + others as u32 * MAX_ROUND_TRIP
+    limit + (others + target.keys.len() - 1) as u32 * MAX_ROUND_TRIP
 }
 
 /// The hold whose work or step ends with this event, if it was lost and no caller asked for that.
@@ -273,7 +282,7 @@ pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
 }
 
 /// After finished work, `run` reports a loss only after a fault that removes keys without a
-/// quarantine.
+/// quarantine. A move of addresses is such a fault.
 pub(super) fn true_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::FoundLost { hold } = event else { return Ok(()) };
     let hold = &scene.holds[*hold];
@@ -281,6 +290,7 @@ pub(super) fn true_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
 
     let may_have_lost_keys = scene.is_excused(hold)
         || !scene.clock_error().is_zero()
+        || scene.moved >= Some(asked)
         || scene.nodes().any(|node| scene.has_evicted(node, asked))
         || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty());
     forbid(!may_have_lost_keys, || format!("call {} reports a false loss of {:?}", hold.call, hold.name))

@@ -97,6 +97,12 @@ impl Truth<'_> {
                 continue;
             }
 
+            // A query does not check the settings of a server, so it can miss that one evicts.
+            let asked = self.scene.leases[&hold.owner].sent;
+            if self.scene.nodes().any(|node| self.scene.has_evicted(node, asked)) {
+                continue;
+            }
+
             let spans_call = hold.next_call <= self.number && hold.held.is_valid();
             forbid(spans_call && counts(hold), || format!("call {} held it all the time", hold.call))?;
         }

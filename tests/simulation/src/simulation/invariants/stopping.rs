@@ -90,5 +90,9 @@ pub(super) fn margin_is_kept(scene: &Scene, event: &Event<'_>) -> Verdict {
 }
 
 fn keeps_margin(hold: &Hold) -> bool {
-    hold.margin_ends.is_some_and(|end| hold.env.now() < end) && !hold.ends_in_each_group()
+    let Some(end) = hold.margin_ends else { return false };
+
+    // A leader's future can outlast the work under its token, and a renewal can arrive in between.
+    let was_renewed = hold.term.is_some() && hold.has_token && hold.held.valid_until() > end;
+    hold.env.now() < end && !was_renewed && !hold.ends_in_each_group()
 }

@@ -46,6 +46,9 @@ impl World {
     /// Sets all clocks at once, and waits until everybody has coped with it.
     pub(super) async fn set_all(&self, micros: i64) {
         self.ledger.now().scene.excuse();
+        if micros < 0 {
+            self.ledger.now().scene.set_back = Some(self.sim.now());
+        }
         self.nodes.iter().for_each(|node| node.node.step_clock(micros));
         self.sim.sleep(5 * self.setting.longest_ttl).await;
         self.ledger.now().scene.excuse();

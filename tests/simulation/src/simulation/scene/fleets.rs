@@ -15,6 +15,9 @@ pub(crate) struct Fleets {
     /// The latest time at which an operator has changed a member's fleet: by `init`, a switch, or
     /// emptying a stray.
     pub(crate) changed: Option<Instant>,
+    /// Whether the marker that is being written only imitates a node without the restart guard.
+    /// Unlike `init`, it founds no fleet, so holders cannot know of it and may restore their keys.
+    pub(crate) is_unguarded_loss: bool,
     /// The fleet in which each node was last admitted.
     pub(crate) admitted_in: BTreeMap<usize, u64>,
     /// The servers that were ever [astray](Scene::is_astray).

@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock::env::Env;
 use redlock::testing::faulty::Op;
 use redlock::testing::virtual_env::ClientEnv;
-use redlock::{Held, Instant, LockName, OwnerToken, Term};
+use redlock::{Held, Instant, LockName, LockState, LostReason, OwnerToken, Term};
 
 use super::Scene;
 use crate::simulation::call::{Action, Call, Request};
@@ -97,6 +97,8 @@ pub(crate) struct Steps {
     pub(crate) has_any: bool,
     /// Whether a long step was asked for.
     pub(crate) has_long: bool,
+    /// Whether a step was refused.
+    pub(crate) was_refused: bool,
     running: Option<Step>,
     /// The steps that were abandoned.
     abandoned: Vec<Step>,
@@ -208,8 +210,12 @@ impl Scene {
 
     /// Whether the keys of a hold may stay for its takeover delay.
     pub(crate) fn may_be_delayed(&self, hold: &Hold) -> bool {
-        self.is_delayed(hold)
-            || (hold.margin_ends.is_some() && !self.request_of(hold).takeover_delay.is_zero())
+        // The renewal of an expired hold may fail while an abandoned step delays its release.
+        let may_fail_later =
+            hold.steps.release_at.is_some() && hold.held.state() == LockState::Lost(LostReason::Expired);
+        let has_delay = !self.request_of(hold).takeover_delay.is_zero();
+
+        self.is_delayed(hold) || (has_delay && (hold.margin_ends.is_some() || may_fail_later))
     }
 
     /// Whether a hold is valid, but for no longer than its stop margin.

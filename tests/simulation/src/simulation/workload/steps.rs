@@ -148,7 +148,7 @@ impl Process {
         let ttl = holders[0].held().ttl().get();
         let longest = (ttl / self.world.dice().one_of(&[2, 3, 10])).min(MAX_STEP);
 
-        let begin = |holder: &Holder| Ok(self.report(holder, holder.held().step(longest)?, longest, false));
+        let begin = |holder: &Holder| self.report(holder, holder.held().step(longest), longest, false);
         holders.iter().map(begin).collect()
     }
 
@@ -159,16 +159,24 @@ impl Process {
         let mut steps = Vec::new();
         for holder in holders {
             self.world.ledger.tell(&Event::LongStepAsked { hold: holder.number() });
-            let step = holder.held().long_step(longest).await?;
-            steps.push(self.report(holder, step, longest, true));
+            let step = holder.held().long_step(longest).await;
+            steps.push(self.report(holder, step, longest, true)?);
         }
         Ok(steps)
     }
 
-    fn report(&self, holder: &Holder, step: redlock::Step, longest: Duration, is_long: bool) -> Step {
+    fn report(
+        &self,
+        holder: &Holder,
+        step: Result<redlock::Step, StepError>,
+        longest: Duration,
+        is_long: bool,
+    ) -> Result<Step, StepError> {
         let hold = holder.number();
+        let step = step.inspect_err(|_| self.world.ledger.tell(&Event::StepRefused { hold }))?;
+
         self.world.ledger.tell(&Event::StepBegan { hold, longest, is_long });
-        Step { ledger: Arc::clone(&self.world.ledger), hold, longest, step: Some(step) }
+        Ok(Step { ledger: Arc::clone(&self.world.ledger), hold, longest, step: Some(step) })
     }
 
     /// Does the work of a step. Returns false if it gives up, with a request that may land later.

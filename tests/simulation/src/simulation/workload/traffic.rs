@@ -63,8 +63,7 @@ impl Process {
     }
 
     /// Offers the traffic by which an old process is compared with a new one.
-    pub(crate) async fn count_served_calls(&self) -> usize {
-        let traffic = self.world.setting.clients[self.client].traffic;
-        traffic.calls as usize - self.offer(traffic).await.len()
+    pub(crate) async fn offer_usual_traffic(&self) -> Vec<FailedCall> {
+        self.offer(self.world.setting.clients[self.client].traffic).await
     }
 }
