@@ -9,7 +9,7 @@ use crate::harness::Effort;
 use crate::section::Section;
 use crate::{
     Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, one_key, overload,
-    production, renewal, stores, throughput, workloads,
+    production, renewal, round_trips, stores, throughput, workloads,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -38,6 +38,8 @@ enum What {
     /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside
     /// rslock and etcd
     Production(production::Effort),
+    /// The round trips of each call and each subcommand, on few and on many locks
+    RoundTrips(round_trips::Effort),
     /// Many tasks of one process that want one lock, for each limit of handoffs
     OneKey(one_key::Effort),
     /// More calls than can be served, beside a leader and a quiet lock
@@ -78,8 +80,9 @@ enum What {
 }
 
 /// The benchmarks in running order, each with the minimal options for a smoke test.
-const ALL: [(&str, &str); 14] = [
+const ALL: [(&str, &str); 15] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
+    ("round-trips", "--runs 1 --round-trip 10ms --locks 20 --keys 100"),
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     (
@@ -165,6 +168,7 @@ fn run(what: &What) -> Result<Section> {
         What::Latency(effort) => latency::run(effort),
         What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
+        What::RoundTrips(effort) => round_trips::run(effort),
         What::Contention(effort) => contention::run(effort),
         What::Workloads(effort) => workloads::run(effort),
         What::OneKey(effort) => one_key::run(effort),

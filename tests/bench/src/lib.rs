@@ -28,6 +28,7 @@ pub mod place;
 pub mod production;
 pub mod progress;
 pub mod renewal;
+pub mod round_trips;
 pub mod section;
 pub mod stats;
 pub mod stores;

@@ -69,6 +69,7 @@ benchmarks! {
     throughput,
     production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, next task "
         "| 2 ms, 2 tasks, no fencing " "| 40 ms, one lock, `try_acquire` " " rslock p99 |",
+    round_trips "| `list`, 20 locks " "| from a release to the next holder: a permit ",
     one_key "| `handoff` ",
     overload "**130 readers**" "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,

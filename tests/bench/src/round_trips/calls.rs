@@ -1,0 +1,100 @@
+//! The calls of the library, on a client that is connected.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use redlock::{Lock, Locks};
+
+use super::Bench;
+use crate::Result;
+
+const PERIOD: Duration = Duration::from_secs(3_600);
+const PERMITS: u32 = 8;
+
+pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
+    bench.row("`build`", async |_| bench.count(bench.builder().build()).await).await?;
+
+    let locks = bench.builder().build().await?;
+    let other = bench.builder().build().await?;
+    count_acquires(bench, &locks, &other).await?;
+    count_last_permit(bench, &locks, &other).await?;
+    count_guards(bench, &locks).await?;
+    count_elections(bench, &locks).await?;
+    count_periods(bench, &locks).await?;
+    count_queries(bench, &locks).await
+}
+
+async fn count_acquires(bench: &Bench<'_>, locks: &Locks, other: &Locks) -> Result<()> {
+    let writer = async |name: &str| bench.count(locks.lock(name).acquire()).await;
+    bench.row("`acquire`, a free lock", writer).await?;
+
+    let reader = async |name: &str| bench.count(locks.lock(name).shared().acquire()).await;
+    bench.row("`acquire`, a reader", reader).await?;
+
+    let permit = async |name: &str| bench.count(locks.semaphore(name, PERMITS).acquire()).await;
+    bench.row("`acquire`, a free permit", permit).await?;
+
+    let refused = async |name: &str| {
+        let _guard = other.lock(name).acquire().await?;
+        bench.count(locks.lock(name).try_acquire()).await
+    };
+    bench.row("`try_acquire`, a held lock", refused).await?;
+
+    let several = |name: &str, count| Vec::from_iter((0..count).map(|n| locks.lock(format!("{name}-{n}"))));
+    let each = async |name: &str| bench.count(Lock::acquire_each(several(name, 100))).await;
+    bench.row("`acquire_each`, 100 locks", each).await
+}
+
+/// All runs use one semaphore, as a program does.
+async fn count_last_permit(bench: &Bench<'_>, locks: &Locks, other: &Locks) -> Result<()> {
+    let label = format!("`acquire`, the last free permit of {PERMITS}");
+    if !bench.wants(&label) {
+        return Ok(());
+    }
+
+    let mut permits = Vec::new();
+    for _ in 1..PERMITS {
+        permits.push(other.semaphore("crowded", PERMITS).acquire().await?);
+    }
+    bench.row(&label, async |_| bench.count(locks.semaphore("crowded", PERMITS).acquire()).await).await
+}
+
+async fn count_guards(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
+    let extend = async |name: &str| bench.count(locks.lock(name).acquire().await?.extend()).await;
+    bench.row("`extend`", extend).await?;
+
+    let release = async |name: &str| bench.count(locks.lock(name).acquire().await?.release()).await;
+    bench.row("`release`", release).await
+}
+
+async fn count_elections(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
+    bench.row("`campaign`", async |name| bench.count(locks.election(name).campaign()).await).await?;
+
+    let lead = |name: &str| locks.election(name).campaign();
+    bench.row("`proclaim`", async |name| bench.count(lead(name).await?.proclaim("value")).await).await?;
+    bench.row("`resign`", async |name| bench.count(lead(name).await?.resign()).await).await?;
+
+    let leader = async |name: &str| {
+        let _leadership = lead(name).await?;
+        bench.count(locks.election(name).leader()).await
+    };
+    bench.row("`leader`", leader).await
+}
+
+async fn count_periods(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
+    let start = async |name: &str| bench.count(locks.lock(name).once_per(PERIOD).acquire()).await;
+    bench.row("`acquire`, with `once_per`", start).await?;
+
+    bench.row("`reset_period`", async |name| bench.count(locks.lock(name).reset_period()).await).await?;
+    bench.row("`period`", async |name| bench.count(locks.period(name)).await).await?;
+    bench.row("`periods`", async |_| bench.count(locks.periods()).await).await
+}
+
+async fn count_queries(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
+    bench.row("`look`", async |_| bench.count(locks.look("held-0")).await).await?;
+    bench.row("`list`", async |_| bench.count(locks.list()).await).await?;
+
+    let preflight = async |_: &str| bench.count(locks.preflight().map(Ok::<_, Infallible>)).await;
+    bench.row("`preflight`, `readiness`", preflight).await
+}
