@@ -174,7 +174,7 @@ impl<'a> Call<'a> {
             quarantines.observe(&view, env.now());
 
             // Search before the wait begins, so that it outlasts every key that is not found.
-            let long_keys = self.find_long_keys().await?;
+            let mut long_keys = self.find_long_keys().await?;
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
 
@@ -182,7 +182,8 @@ impl<'a> Call<'a> {
             // quorum of the new set has it.
             let quorum = self.change.plan.new.quorum;
             let rule = |owner, contents: &[_]| time_without_quorum(owner, contents, quorum);
-            if let Some((name, remaining)) = long_keys.longest(rule).await {
+            long_keys.read_again().await;
+            if let Some((name, remaining)) = long_keys.longest(rule) {
                 return Err(Refusal::LongKey { name, remaining });
             }
 

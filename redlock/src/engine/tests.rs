@@ -14,6 +14,7 @@ mod node_sets;
 mod periods;
 mod queries;
 mod races;
+mod round_trips;
 mod server;
 mod settings;
 mod threads;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
+use futures::future::{TryFutureExt as _, try_join};
 
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::RedisNode;
@@ -15,9 +16,10 @@ use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
-use crate::node::{Cause, NamePage, NodeErrorKind, NodeFuture, PeriodScope};
+use crate::node::{Cause, NamePage, NodeError, NodeErrorKind, NodeFuture, PeriodScope};
 
-/// The number of keys per `SCAN` step. The server is blocked for the duration of each step.
+/// The number of keys per `SCAN` step. A step then blocks the server for about as long as a full
+/// batch of acquires does.
 const SCAN_COUNT: i64 = 1_000;
 
 /// The kind of names in a list.
@@ -57,22 +59,29 @@ async fn is_scan_denied(node: &RedisNode, session: &Session) -> bool {
 /// one server process.
 fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
     Box::pin(async move {
-        let scanned = scan(&node.state.config, &session.connection, listed, cursor).await;
-        let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
-        if let Some(cursor) = next {
-            return Ok(NamePage::new(names, Some(page(node, session, listed, cursor))));
-        }
+        let scanned = scan(&node.state.config, &session.connection, listed, cursor)
+            .map_err(|failure| failure.to_error(&node.address));
 
-        // SCAN would not reveal a flush, so probe the marker at the end. The probe returns no
-        // counter bound if the marker has changed.
-        if session.marker.stored().is_some() {
-            let identity = node.probe_session(&session).await?;
-            if identity.ceiling.is_none() {
-                return Err(node.unmarked());
-            }
-        }
-        Ok(NamePage::new(names, None))
+        // SCAN would not reveal a flush, so the last step needs a probe after it. Any step may be
+        // the last, so each is followed by one in the same pipeline.
+        let ((names, cursor), ()) = try_join(scanned, confirm_marker(&node, &session)).await?;
+
+        let next = cursor.map(|cursor| page(node, session, listed, cursor));
+        Ok(NamePage::new(names, next))
     })
+}
+
+/// Fails if the marker has changed, in which case a probe returns no counter bound.
+async fn confirm_marker(node: &RedisNode, session: &Arc<Session>) -> Result<(), NodeError> {
+    if session.marker.stored().is_none() {
+        return Ok(());
+    }
+
+    let identity = node.probe_session(session).await?;
+    if identity.ceiling.is_none() {
+        return Err(node.unmarked());
+    }
+    Ok(())
 }
 
 /// Runs one `SCAN` step, and returns the names found and the next cursor. With an empty prefix, any

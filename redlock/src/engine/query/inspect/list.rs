@@ -15,8 +15,9 @@ use crate::id::{LockName, debug_as_message};
 use crate::node::{Cause, NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
 
-/// How many names are inspected concurrently.
-pub(super) const MAX_CONCURRENT_INSPECTIONS: usize = 64;
+/// How many names are inspected concurrently. This only bounds the memory: flow control decides how
+/// many requests are in flight, and sends renewals first.
+pub(super) const MAX_CONCURRENT_INSPECTIONS: usize = 1_024;
 
 /// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder
 /// is unknown.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::BoxStream;
 
 use super::list::{MAX_CONCURRENT_INSPECTIONS, names_of};
 use super::{ListError, content};
@@ -28,7 +29,30 @@ pub(crate) struct LongKeys<'a> {
     /// The indices of the set's nodes.
     nodes: Vec<usize>,
     quorum: Quorum,
-    found: Vec<(LockName, Vec<OwnerId>)>,
+    found: Vec<LongLock>,
+}
+
+/// What each node stores under a name, and the errors of those that did not reply.
+struct Reading {
+    name: LockName,
+    contents: Vec<Content>,
+    errors: Vec<NodeError>,
+}
+
+/// A name that had long keys when it was found.
+struct LongLock {
+    name: LockName,
+    /// The owners of those keys.
+    owners: Vec<OwnerId>,
+    /// What each node stored under the name at the latest read.
+    contents: Vec<Content>,
+}
+
+impl LongLock {
+    /// The longest time that `rule` gives for one of the owners.
+    fn time(&self, rule: impl Fn(OwnerId, &[Content]) -> Option<Duration>) -> Option<Duration> {
+        self.owners.iter().filter_map(|&owner| rule(owner, &self.contents)).max()
+    }
 }
 
 impl<'a> LongKeys<'a> {
@@ -40,34 +64,40 @@ impl<'a> LongKeys<'a> {
         quorum: Quorum,
         max_ttl: Duration,
     ) -> Result<Self, ListError> {
-        let mut keys = Self { driver, nodes, quorum, found: Vec::new() };
-        let names = keys.names().await?;
+        let keys = Self { driver, nodes, quorum, found: Vec::new() };
+        let mut readings = keys.read_each(keys.names().await?);
 
-        for (name, (contents, errors)) in keys.read_each(names).await {
+        let mut found = Vec::new();
+        while let Some(Reading { name, contents, errors }) = readings.next().await {
             keys.require_quorum(errors)?;
 
             let owners = long_owners(&contents, max_ttl);
             if !owners.is_empty() {
-                keys.found.push((name, owners));
+                found.push(LongLock { name, owners, contents });
             }
         }
-        Ok(keys)
+        drop(readings);
+
+        Ok(Self { found, ..keys })
     }
 
-    /// Reads the keys again, and returns the lock for which `rule` gives the longest time.
-    pub(crate) async fn longest(
+    /// Reads the keys that were found once more.
+    pub(crate) async fn read_again(&mut self) {
+        let names = self.found.iter().map(|lock| lock.name.clone()).collect();
+        let readings: Vec<_> = self.read_each(names).collect().await;
+
+        for (lock, reading) in self.found.iter_mut().zip(readings) {
+            lock.contents = reading.contents;
+        }
+    }
+
+    /// The lock for which `rule` gives the longest time, as of the latest read.
+    pub(crate) fn longest(
         &self,
         rule: impl Fn(OwnerId, &[Content]) -> Option<Duration>,
     ) -> Option<(LockName, Duration)> {
-        let names = self.found.iter().map(|(name, _)| name.clone()).collect();
-        let readings = self.read_each(names).await;
-
-        let mut times = Vec::new();
-        for ((name, (contents, _)), (_, owners)) in readings.into_iter().zip(&self.found) {
-            let time = owners.iter().filter_map(|&owner| rule(owner, &contents)).max();
-            times.extend(time.map(|time| (name, time)));
-        }
-        times.into_iter().max_by_key(|&(_, time)| time)
+        let times = self.found.iter().filter_map(|lock| Some((lock.name.clone(), lock.time(&rule)?)));
+        times.max_by_key(|&(_, time)| time)
     }
 
     async fn names(&self) -> Result<Vec<LockName>, ListError> {
@@ -86,17 +116,14 @@ impl<'a> LongKeys<'a> {
     }
 
     /// Reads these names, and keeps their order.
-    async fn read_each(&self, names: Vec<LockName>) -> Vec<(LockName, (Vec<Content>, Vec<NodeError>))> {
-        let reads = futures::stream::iter(names).map(|name| async move {
-            let reading = self.driver.with_capacity(Rank::Query, Box::pin(self.read(&name))).await;
-            (name, reading)
-        });
-        reads.buffered(MAX_CONCURRENT_INSPECTIONS).collect().await
+    fn read_each(&self, names: Vec<LockName>) -> BoxStream<'_, Reading> {
+        let reads = futures::stream::iter(names)
+            .map(|name| self.driver.with_capacity(Rank::Query, Box::pin(self.read(name))));
+        reads.buffered(MAX_CONCURRENT_INSPECTIONS).boxed()
     }
 
-    /// Returns what each node stores under a name, and the errors of those that did not reply.
-    async fn read(&self, name: &LockName) -> (Vec<Content>, Vec<NodeError>) {
-        let replies = self.driver.inspect(name, self.driver.admin_timeout(), |_| false).await;
+    async fn read(&self, name: LockName) -> Reading {
+        let replies = self.driver.inspect(&name, self.driver.admin_timeout(), |_| false).await;
 
         let mut contents = Vec::new();
         let mut errors = Vec::new();
@@ -104,7 +131,7 @@ impl<'a> LongKeys<'a> {
             contents.push(reply.as_ref().map_or(Content::Unknown, content));
             errors.extend(reply.err().filter(|error| error.kind.is_transient()));
         }
-        (contents, errors)
+        Reading { name, contents, errors }
     }
 
     fn require_quorum(&self, errors: Vec<NodeError>) -> Result<(), ListError> {
@@ -128,13 +155,15 @@ pub(crate) async fn lock_without_spare(
         return Ok(None);
     }
 
-    let keys = LongKeys::find(driver, Vec::from_iter(0..quorum.nodes()), quorum, max_ttl).await?;
+    let mut keys = LongKeys::find(driver, Vec::from_iter(0..quorum.nodes()), quorum, max_ttl).await?;
     let rule = |owner, contents: &[Content]| time_without_spare(owner, contents, quorum, max_ttl);
-    if keys.longest(rule).await.is_none() {
+    keys.found.retain(|lock| lock.time(rule).is_some());
+    if keys.found.is_empty() {
         return Ok(None);
     }
 
-    // Read again, because the lock may just have been on its way to the nodes, or from them.
+    // Read again, because a lock may just have been on its way to the nodes, or from them.
     driver.env.sleep_until(driver.env.now().saturating_add(ROUND_TIME)).await;
-    Ok(keys.longest(rule).await)
+    keys.read_again().await;
+    Ok(keys.longest(rule))
 }

@@ -26,6 +26,9 @@ use crate::id::OwnerToken;
 
 /// The maximum number of operations per batch. The server is blocked while it runs one.
 const MAX_OPERATIONS: usize = 128;
+/// An inspection counts as this many operations, because it takes the server longer than an
+/// acquire.
+const INSPECTION_WEIGHT: usize = 2;
 
 /// Operations that are sent together.
 #[derive(Default)]
@@ -34,6 +37,8 @@ pub(super) struct Batch {
     guard_keys: &'static [&'static str],
     call: Call,
     size: usize,
+    /// The size that counts towards [`MAX_OPERATIONS`].
+    weight: usize,
     /// The kind and the length of each run.
     runs: Vec<(Run, u64)>,
     /// If the last run consists of releases, the first four bytes of each owner token in it. Used
@@ -105,7 +110,7 @@ impl Batch {
     /// Whether another operation can be added. A different script hash means a different marker,
     /// which needs a separate batch.
     pub(super) fn accepts(&self, hashes: &Hashes) -> bool {
-        if self.size >= MAX_OPERATIONS {
+        if self.weight >= MAX_OPERATIONS {
             return false;
         }
 
@@ -122,6 +127,7 @@ impl Batch {
             self.guard_keys = request.hashes.guard_keys(Script::Batch);
         }
         self.size += 1;
+        self.weight += if matches!(request.operation, Operation::Inspect) { INSPECTION_WEIGHT } else { 1 };
 
         if let Some(rows) = self.rows_with(request.operation) {
             self.rows = Some(rows);
@@ -208,6 +214,7 @@ impl Batch {
         self.call.values.push(&[summary.bytes()]);
         self.call.finish(&self.hash, self.guard_keys, out);
         self.size = 0;
+        self.weight = 0;
     }
 }
 
@@ -233,6 +240,21 @@ mod tests {
             assert_eq!([rows.earliest_deadline, rows.first_token, rows.last_token], [5, 91, 200]);
         }
         assert!(early.join(row(2, 5, 100)).is_none(), "one TTL applies to all rows");
+    }
+
+    #[test]
+    fn batch_takes_half_as_many_inspections_as_other_operations() {
+        let hashes = Hashes::new(Script::ALL.map(|_| "a".into()), Default::default(), true);
+        let release = Operation::Release { owner: OWNER, returns_clock: false };
+
+        let mut batch = Batch::default();
+        for (operation, size) in [(Operation::Inspect, 64), (release, 128)] {
+            while batch.accepts(&hashes) || batch.size() == 0 {
+                batch.add(Request { hashes: &hashes, prefix: "", name: &name(), operation: &operation });
+            }
+            assert_eq!(batch.size(), size);
+            batch.finish(CallId::nth(0), &mut Vec::new());
+        }
     }
 
     #[test]

@@ -179,7 +179,7 @@ async fn batch_waits_while_it_grows() {
         collect();
         tokio::task::yield_now().await;
     }
-    assert!(matches!(sent(), Some(Awaited::Batch(128))), "a full batch waits no longer");
+    assert!(matches!(sent(), Some(Awaited::Batch(64))), "a full batch waits no longer");
     close(&connection);
 }
 
