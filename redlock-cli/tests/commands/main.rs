@@ -32,6 +32,7 @@ mod queries;
 mod refusals;
 mod restart_cost;
 mod revoke;
+mod round_trips;
 mod run;
 mod schemes;
 mod sentinel;

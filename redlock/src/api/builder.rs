@@ -3,6 +3,7 @@
 mod access;
 mod connect;
 mod error;
+mod examined_once;
 mod init;
 mod inspect;
 mod location;

@@ -147,8 +147,11 @@ impl LocksBuilder {
             let (replies, statuses) = match wanted {
                 WaitFor::All => (start::probe_all(&nodes).await, None),
                 WaitFor::Quorum => {
+                    // A read-only client usually queries at once, so it gives slow nodes as much
+                    // time to connect as a client that needs a quorum.
+                    let needs_no_quorum = self.start_without_quorum && !settings.is_read_only;
                     let (replies, statuses) =
-                        start::probe_quorum(&*env, &nodes, quorum, self.start_without_quorum).await;
+                        start::probe_quorum(&*env, &nodes, quorum, needs_no_quorum).await;
                     (replies, Some(statuses))
                 }
             };

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::join;
 
+use super::examined_once::ExaminedOnce;
 use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
 use crate::api::inspector::Inspector;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
@@ -35,14 +37,7 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting or node is wrong.
     pub async fn inspector(&self) -> Result<Inspector, BuildError> {
-        let quorum = self.quorum_of(self.nodes.len())?;
-        let env = self.environment()?;
-        let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
-
-        // Give slow nodes as much time to connect as `build` does when it needs a quorum.
-        start::probe_quorum(&*env, &nodes, quorum, false).await;
-
-        let (driver, settings) = self.check_start(&env, &nodes).await?;
+        let (driver, settings) = self.clone().connect_read_only().await?;
         Ok(Inspector(self.start(driver, settings)))
     }
 
@@ -50,23 +45,17 @@ impl LocksBuilder {
         Ok(Settings { is_read_only: true, ..self.validated_settings()? })
     }
 
-    /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are already started, without
-    /// writing to them.
-    async fn check_start(
-        &self,
-        env: &Arc<dyn Env>,
-        nodes: &[Arc<dyn Node>],
-    ) -> Result<(Arc<Driver>, Settings), BuildError> {
-        let started = nodes.iter().cloned().map(Source::Ready).collect();
-        let mut client =
-            Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
+    /// Connects and runs the checks of [`build`](LocksBuilder::build), without writing to the nodes
+    /// or requiring a quorum.
+    async fn connect_read_only(self) -> Result<(Arc<Driver>, Settings), BuildError> {
+        let mut client = self.start_without_quorum();
         client.settings.is_read_only = true;
 
         let (driver, settings) = client.connect(WaitFor::Quorum).await?;
 
         // A running client would refuse nodes whose settings differ from its own.
         if let Some(restart_guard) = &driver.restart_guard {
-            let foreign = restart_guard.foreign(nodes);
+            let foreign = restart_guard.foreign(driver.nodes());
             if !foreign.is_empty() {
                 return Err(BuildError::Misconfigured { nodes: foreign });
             }
@@ -77,13 +66,17 @@ impl LocksBuilder {
 
     /// Adds the error with which `build` would fail, if any, to the report. The check runs only if
     /// the nodes are new, or can grant locks now or after their quarantines.
+    ///
+    /// Pass the [`ExaminedOnce`] nodes that the report was made from, so that no request is sent.
     async fn with_start_error(&self, report: Report, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Report {
         let readiness = report.readiness();
         if readiness.ready_in().is_none() && !readiness.is_new() {
             return report;
         }
 
-        let error = self.check_start(env, nodes).await.err();
+        let started = nodes.iter().cloned().map(Source::Ready).collect();
+        let client = Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() };
+        let error = client.connect_read_only().await.err();
         report.with_start_error(error.map(|error| error.to_string()))
     }
 
@@ -128,6 +121,7 @@ impl LocksBuilder {
         let criteria = Criteria::new(quorum, &settings);
 
         let identities = preflight::probe(&env, nodes, criteria).await;
+        let nodes = &ExaminedOnce::wrap_all(nodes, &identities);
         let restart_guard = self.restart_guard_state(quorum, &settings, &env, nodes, &identities);
         let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
         self.add_plain_text_warnings(&mut report);
@@ -168,23 +162,22 @@ impl LocksBuilder {
         let restart_guard = self.restart_guard_state(quorum, &settings, &env, &nodes, &identities);
         let driver = self.driver(env, nodes, quorum, &settings, restart_guard);
 
-        let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
-        let locks = read_locks(&driver, names, timeout).await;
-        let periods = read_periods(&driver, names, &identities, timeout).await;
-
+        // Examine the nodes first, while the readings that they took on connecting are fresh.
+        let examined = ExaminedOnce::wrap_all(driver.nodes(), &identities);
         let criteria = Criteria::new(quorum, &settings);
-        let mut report = preflight::run_for_client(
-            &driver.env,
-            driver.nodes(),
-            identities.clone(),
-            criteria,
-            Depth::Readiness,
-        )
-        .await;
+        let mut report =
+            preflight::run_for_client(&driver.env, &examined, identities.clone(), criteria, Depth::Readiness)
+                .await;
+
+        let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
+        let (locks, periods) =
+            join(read_locks(&driver, names, timeout), read_periods(&driver, names, &identities, timeout))
+                .await;
+
         if let Some(restart_guard) = &driver.restart_guard {
             report = report.hindered_by(restart_guard.assess(&*driver.env, driver.nodes()).await);
         }
-        let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
+        let readiness = self.with_start_error(report, &driver.env, &examined).await.readiness();
 
         let mut nodes = Vec::new();
         for (node, identity) in driver.nodes().iter().zip(identities) {

@@ -50,3 +50,34 @@ fn search_for_long_keys_is_wide_and_reads_each_name_once() {
     assert_eq!(fleet.count(0, Call::Inspect), MANY);
     assert!(round_trips <= 8, "{round_trips}");
 }
+
+#[test]
+fn inspector_starts_with_one_probe_and_one_examination() {
+    let fleet = Fleet::new(3);
+
+    let (inspector, round_trips) =
+        count(&fleet, &[Call::Probe, Call::Examine], fleet.builder(0..3).inspector());
+    assert!(inspector.is_ok());
+    assert_eq!(round_trips, 2);
+}
+
+#[test]
+fn view_examines_once_and_reads_locks_and_periods_together() {
+    let fleet = Fleet::new(3);
+    let calls = [Call::Probe, Call::Examine, Call::Inspect, Call::ReadPeriod];
+
+    let (view, round_trips) = count(&fleet, &calls, fleet.builder(0..3).view(&[name()]));
+    assert!(view.unwrap().readiness.is_ready());
+    assert_eq!(round_trips, 3);
+}
+
+#[test]
+fn preflight_of_a_builder_examines_once() {
+    let fleet = Fleet::new(3);
+    let builder = fleet.builder(0..3);
+    let nodes = fleet.run(builder.look()).unwrap();
+
+    let (report, round_trips) = count(&fleet, &[Call::Probe, Call::Examine], builder.preflight(&nodes));
+    assert!(report.unwrap().readiness().is_ready());
+    assert_eq!(round_trips, 2);
+}
