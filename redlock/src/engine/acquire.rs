@@ -143,6 +143,9 @@ pub(crate) struct Acquisition<'a> {
     /// The watches that tell this caller when a full wait queue has room. They are kept across
     /// rounds.
     overflow_watches: Option<Box<Watching>>,
+    /// Whether the caller's latest wait for a holder ended with a notification. If it has to wait
+    /// again, that notification was a false alarm.
+    was_woken_by_holder: bool,
     search: PermitSearch,
     /// The inspection that made the caller give up. It is reused for the error.
     final_inspection: Option<SlotViews>,
@@ -186,6 +189,7 @@ impl<'a> Acquisition<'a> {
             enqueued: None,
             watching: Vec::new(),
             overflow_watches: None,
+            was_woken_by_holder: false,
             search: PermitSearch::default(),
             final_inspection: None,
             streak_began: None,

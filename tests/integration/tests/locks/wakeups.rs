@@ -3,6 +3,7 @@
 
 mod faults;
 mod first_wait;
+mod handovers;
 mod queue;
 mod rejoining;
 mod release;
