@@ -1,5 +1,5 @@
-//! The round trips and bytes of the first lock, with a password, the documented permissions and
-//! `trustAof`.
+//! The round trips, commands and bytes of the first lock and its release. Unless a test says
+//! otherwise, clients have a password, the documented permissions and `trustAof`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -16,8 +16,10 @@ use redlock_testkit::support::{LIMIT, poll};
 use crate::support::{client, configured, finish};
 
 on_every_redis!(
-    library_locks_in_three_round_trips,
-    command_locks_in_three_round_trips,
+    library_locks_and_releases_in_three_round_trips,
+    command_locks_and_releases_in_three_round_trips,
+    other_users_and_settings_take_three_round_trips,
+    only_the_first_client_pays_for_missing_scripts,
     restarted_node_counts_in_seven_round_trips,
     settings_are_read_between_two_process_ids,
 );
@@ -25,6 +27,8 @@ on_every_redis!(
 /// Lets a client send a whole pipeline before its first reply.
 const DELAY: Duration = Duration::from_millis(50);
 const MAX_BYTES: u64 = 10_000;
+/// This includes the login, the echoes, the acquire, the release, and a ping during the delay.
+const MAX_COMMANDS: usize = 67;
 
 /// Counts without a clock: a request belongs to the round trip after that of the latest reply.
 #[derive(Default)]
@@ -40,15 +44,19 @@ struct Counter {
 struct Fixture {
     server: RedisServer,
     urls: [String; 1],
+    trusts_aof: bool,
     counter: Arc<Mutex<Counter>>,
     _network: Network,
 }
 
 impl Fixture {
     fn start(redis: RedisKind) -> Self {
-        let server = redis.options().persistent().start().unwrap();
+        Self::start_as(redis.options().persistent().start().unwrap(), RedisServer::url, true)
+    }
+
+    fn start_as(server: RedisServer, url: fn(&RedisServer) -> String, trusts_aof: bool) -> Self {
         let network = Network::start(&[server.address()], 1).unwrap();
-        let urls = [server.url().replace(&server.address(), &network.proxy(0, 0).reached_at())];
+        let urls = [url(&server).replace(&server.address(), &network.proxy(0, 0).reached_at())];
         let counter = Arc::<Mutex<Counter>>::default();
         let shared = Arc::clone(&counter);
         network.observe(move |message| {
@@ -71,18 +79,22 @@ impl Fixture {
             None
         });
         network.proxy(0, 0).delay(Some(DELAY..DELAY), 0);
-        let fixture = Self { server, urls, counter, _network: network };
+        let fixture = Self { server, urls, trusts_aof, counter, _network: network };
         fixture.builder().init_blocking().unwrap();
         fixture
     }
 
     fn builder(&self) -> LocksBuilder {
-        client(&self.urls).trust_aof(true)
+        client(&self.urls).trust_aof(self.trusts_aof)
     }
 
-    /// The round trip of the last acquire. Its release has followed.
-    fn round_trips(&self) -> u32 {
-        *std::mem::take(&mut self.counter.lock().unwrap().of_lock).iter().nth_back(1).unwrap()
+    /// The round trips of the last acquire and of its release.
+    fn round_trips(&self) -> [u32; 2] {
+        *std::mem::take(&mut self.counter.lock().unwrap().of_lock).last_chunk().unwrap()
+    }
+
+    fn received_commands(&self) -> usize {
+        self.counter.lock().unwrap().connections.values().map(|(requests, _)| requests.len()).sum()
     }
 
     fn received_bytes(&self) -> u64 {
@@ -94,12 +106,15 @@ impl Fixture {
     /// A stall can split a pipeline, which only raises the count. So the best attempt counts.
     fn assert_cheap(&self, start: impl Fn()) {
         let attempt = || {
-            let before = self.received_bytes();
+            let (commands, bytes) = (self.received_commands(), self.received_bytes());
             start();
-            (self.round_trips(), self.received_bytes() - before)
+            (self.round_trips(), self.received_commands() - commands, self.received_bytes() - bytes)
         };
-        let (round_trips, bytes) = poll(LIMIT, attempt, |&(trips, bytes)| trips <= 3 && bytes <= MAX_BYTES);
-        assert_eq!(round_trips, 3);
+        let (round_trips, commands, bytes) = poll(LIMIT, attempt, |&(round_trips, commands, bytes)| {
+            round_trips == [2, 3] && commands <= MAX_COMMANDS && bytes <= MAX_BYTES
+        });
+        assert_eq!(round_trips, [2, 3]);
+        assert!(commands <= MAX_COMMANDS, "{commands} commands");
         assert!(bytes <= MAX_BYTES, "{bytes} bytes");
     }
 }
@@ -109,16 +124,40 @@ fn cycle(locks: &Locks) {
     guard.release().unwrap();
 }
 
-fn library_locks_in_three_round_trips(redis: RedisKind) {
+fn library_locks_and_releases_in_three_round_trips(redis: RedisKind) {
     let fixture = Fixture::start(redis);
     fixture.assert_cheap(|| cycle(&fixture.builder().build_blocking().unwrap()));
 }
 
-fn command_locks_in_three_round_trips(redis: RedisKind) {
+fn command_locks_and_releases_in_three_round_trips(redis: RedisKind) {
     let fixture = Fixture::start(redis);
     fixture.assert_cheap(|| {
         finish(configured(&fixture.urls, "trustAof = true", &["run", "job", "true"])).exits(0);
     });
+}
+
+fn other_users_and_settings_take_three_round_trips(redis: RedisKind) {
+    // The documented user of a server that does not sync may not read its settings.
+    for url in [RedisServer::url, RedisServer::admin_url] {
+        let fixture = Fixture::start_as(redis.options().start().unwrap(), url, false);
+        fixture.assert_cheap(|| cycle(&fixture.builder().build_blocking().unwrap()));
+    }
+}
+
+fn only_the_first_client_pays_for_missing_scripts(redis: RedisKind) {
+    let fixture = Fixture::start(redis);
+    let start = || {
+        cycle(&fixture.builder().build_blocking().unwrap());
+        fixture.round_trips()
+    };
+    let attempt = || {
+        fixture.server.command(&["SCRIPT", "FLUSH"]).unwrap();
+        [start(), start()]
+    };
+
+    // The first client also loads the scripts, and then takes the readings for preflight.
+    let expected = [[4, 5], [2, 3]];
+    assert_eq!(poll(LIMIT, attempt, |round_trips| *round_trips == expected), expected);
 }
 
 fn restarted_node_counts_in_seven_round_trips(redis: RedisKind) {
@@ -128,7 +167,7 @@ fn restarted_node_counts_in_seven_round_trips(redis: RedisKind) {
         fixture.server.kill();
         fixture.server.restart().unwrap();
         cycle(&locks);
-        fixture.round_trips()
+        fixture.round_trips()[0]
     };
     let round_trips = poll(LIMIT, attempt, |&trips| trips <= 7);
     assert!(round_trips <= 7, "{round_trips} round trips");

@@ -141,6 +141,12 @@ impl Settings {
     }
 }
 
+/// The longest round trip of a node that does not count as slow. A longer one leaves too little
+/// headroom for a latency spike.
+pub(crate) fn fast_round_trip(node_timeout: Duration) -> Duration {
+    node_timeout / 4
+}
+
 /// How long the nodes keep an unused fencing counter. An expired counter restarts from the current
 /// time, so this must exceed the difference between clocks. A longer time costs memory for each
 /// name.

@@ -159,7 +159,7 @@
 //! | file | check | switch | test |
 //! |---|---|---|---|
 //! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. Converting a deadline to the node's time never makes it later | | |
-//! | `backend/redis/node/reconnect.rs`, `backend/redis/session/state.rs`, `backend/redis/session/server_reads.rs`, `backend/redis/session/handshake.rs`, `backend/redis/codec/server_info.rs`, `backend/redis/session/script_loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | | |
+//! | `backend/redis/node/reconnect.rs`, `backend/redis/session/state.rs`, `backend/redis/session/server_reads.rs`, `backend/redis/session/handshake.rs`, `backend/redis/codec/server_info.rs`, `backend/redis/session/script_loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again after its last reading | | |
 //! | `backend/redis/codec/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
 //! | `backend/redis/codec/keys.rs`, `backend/common/main_key.rs`, `backend/redis/node/request.rs`, `backend/redis/codec/operation.rs`, `backend/redis/codec/script_call.rs`, `backend/redis/codec/packed.rs` | A name has one key, and a TTL is never rounded down | | |
 //! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/session/roster.rs`, `backend/redis/codec/scripts/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
@@ -168,7 +168,7 @@
 //! | `backend/redis/codec/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` | `scenarios::twice`, `scenarios::wrong_hint` |
 //! | `backend/redis/codec/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` | `scenarios::reader_after_writer`, `scenarios::short_reader`, `scenarios::reader_leaves`, `scenarios::readers_of_other_clock` |
 //! | `backend/redis/codec/scripts`, `backend/redis/transport/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | | |
-//! | `backend/redis/session/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | | |
+//! | `backend/redis/session/marker.rs` | A marker is valid only with both ids of the server, which detects a restart. A counter bound from plain reads is at least that of `probe.lua`, and needs the same marker before and after them | | |
 //! | `backend/redis/session/aof.rs`, `backend/redis/codec/scripts/sign.lua` | Only with `trustAof`: only a durable process gets a valid signature, and only in its AOF. I/O threads are durable only on measured versions | | |
 //! | `backend/redis/node/restart_guard.rs`, `backend/redis/session/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` | `scenarios::flush` |
 //! | `backend/redis/codec/call_id.rs`, `backend/redis/transport/connection/matching.rs`, `backend/redis/codec/scripts/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` | `scenarios::repeated_reply` |

@@ -27,6 +27,8 @@ use crate::backend::memory::MemoryNode;
 use crate::backend::redis::{self, RedisConfig};
 #[cfg(feature = "zookeeper")]
 use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
+#[cfg(feature = "redis")]
+use crate::engine::settings::fast_round_trip;
 
 /// The settings of one node. The `Debug` output does not contain passwords.
 #[derive(Debug, Clone, PartialEq)]
@@ -400,6 +402,7 @@ fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig
     let trusts_aof = settings.trust_aof && !settings.is_read_only;
     let mut config = config.restart_guard(settings.restart_guard).trust_aof(trusts_aof);
     config.expects_config_get = settings.restart_guard && settings.trust_aof;
+    config.fast_round_trip = Some(fast_round_trip(settings.node_timeout(settings.ttl)));
     config
 }
 

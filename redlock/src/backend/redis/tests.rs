@@ -2,6 +2,7 @@
 //! one fact at a time.
 
 mod failover;
+mod first_round_trip;
 mod identity;
 pub(super) mod recorded;
 mod requests;

@@ -7,6 +7,7 @@ mod batches;
 mod described;
 mod echoes;
 mod faults;
+mod first_round_trip;
 mod full;
 mod lost_scripts;
 mod permissions;

@@ -178,13 +178,15 @@ fn publish_conflict(state: &ClusterState, failure: Failure) {
 fn start_master(state: &Arc<ClusterState>, master: &Endpoint) -> Arc<RedisNode> {
     let config = state.config.at(master);
     let check = Box::new(MemberIdentity::new(state));
-    RedisNode::launch(
+    let node = RedisNode::new(
         config,
         Arc::clone(&state.dialer),
         Arc::clone(&state.env),
         state.protections,
         Some(check),
-    )
+    );
+    node.start_connecting();
+    node
 }
 
 /// Records how far a former master's clock may lag behind ours. That master gets no new requests,

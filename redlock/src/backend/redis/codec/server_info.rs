@@ -121,6 +121,12 @@ impl Server {
         field(info, "run_id").unwrap_or(NO_ID) == self.run_id
     }
 
+    /// Whether the server may have scripts that were loaded into another process. Before Redis 7.0,
+    /// they are replicated and persisted.
+    pub(crate) fn may_inherit_scripts(&self) -> bool {
+        !is_at_least(&self.compatible, (7, 0))
+    }
+
     /// Adapts a script to this server process. From Redis 7.0 on, the script is returned unchanged.
     ///
     /// Behind a proxy, another process can take over while the client stays connected. Usually that
@@ -131,7 +137,7 @@ impl Server {
         let mut prelude = String::from("\n");
         // Skip the check for services that report no ids. They hide their failovers anyway, and
         // forbid INFO in scripts.
-        if !is_at_least(&self.compatible, (7, 0)) && self.missing_id().is_none() {
+        if self.may_inherit_scripts() && self.missing_id().is_none() {
             prelude += &format!(
                 "if not string.find(redis.call('INFO','server'),'run_id:{}',1,true) then \
                  return redis.error_reply('NOSCRIPT The script is for another process') end\n",

@@ -16,7 +16,6 @@ use crate::backend::redis::sentinel;
 use crate::backend::redis::session::marker::{Marker, MarkerUpdate, probe_call};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::session::{aof, roster, server_reads};
-use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, Mark, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture,
@@ -30,9 +29,7 @@ impl RedisNode {
     /// Reads the server's identity. With the restart guard this usually takes one round trip.
     pub(crate) async fn probe_session(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
         // An examination must not use readings that are older than the latest probe.
-        if let Some(preview) = &mut *lock(&session.preview) {
-            preview.readings = None;
-        }
+        session.discard_readings();
 
         if session.marker == Marker::Unguarded {
             let clock = server_reads::read_clock(&self.state, &session.connection);

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
-use futures::future::{BoxFuture, join4, join5, pending};
+use fred::types::Value;
+use futures::future::{BoxFuture, join4, pending};
 
 use super::marker::Marker;
 use super::roster;
+use super::server_reads::SettingReplies;
 use super::state::NodeState;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
@@ -37,6 +39,10 @@ pub(crate) const REPAIR_LIMIT: &str = "aof-load-corrupt-tail-max-size";
 
 /// The setting for the number of threads that read requests and send replies.
 pub(crate) const IO_THREADS: &str = "io-threads";
+
+/// The settings that decide the [`AofMode`].
+pub(crate) const SETTINGS: [&str; 5] =
+    ["appendonly", "appendfsync", "no-appendfsync-on-rewrite", IO_THREADS, REPAIR_LIMIT];
 
 /// Replaces the process id in a signature, so that it proves nothing.
 const NO_PROCESS: &str = "-";
@@ -71,6 +77,29 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// Parses the replies for [`SETTINGS`].
+    pub(crate) fn of(replies: &SettingReplies) -> Result<Self, Failure> {
+        let advice =
+            "trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off";
+        let [has_aof, fsync, pauses, io_threads, repair_limit] =
+            SETTINGS.map(|name| replies.get(name).map_err(|failure| failure.about(advice)));
+
+        // With `no-appendfsync-on-rewrite`, nothing is synced while the server writes a snapshot or
+        // rewrites its AOF.
+        let is_synced = reply::config_value(has_aof?) == Some("yes")
+            && reply::config_value(fsync?) == Some("always")
+            && reply::config_value(pauses?) == Some("no");
+        if !is_synced {
+            return Ok(Self::default());
+        }
+
+        let io_threads = reply::config_value(io_threads?).map(str::to_owned);
+
+        // A server without this setting replies with an empty list.
+        let never_repairs = matches!(reply::texts(repair_limit?).as_deref(), Some([] | [_, "0"]));
+        Ok(Self { is_synced, io_threads, repairs_itself: !never_repairs })
+    }
+
     pub(crate) fn mode(&self, server: &Server) -> AofMode {
         if !self.is_synced {
             return AofMode::Unsynced;
@@ -88,39 +117,8 @@ impl Settings {
     }
 }
 
-pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Settings, Failure>> {
-    Box::pin(async move {
-        let (has_aof, fsync, pauses, io_threads, repair_limit) = join5(
-            read_setting(connection, "appendonly"),
-            read_setting(connection, "appendfsync"),
-            read_setting(connection, "no-appendfsync-on-rewrite"),
-            read_setting(connection, IO_THREADS),
-            read_setting(connection, REPAIR_LIMIT),
-        )
-        .await;
-
-        // With `no-appendfsync-on-rewrite`, nothing is synced while the server writes a snapshot or
-        // rewrites its AOF.
-        let is_synced = reply::config_value(&has_aof?) == Some("yes")
-            && reply::config_value(&fsync?) == Some("always")
-            && reply::config_value(&pauses?) == Some("no");
-        if !is_synced {
-            return Ok(Settings::default());
-        }
-
-        let io_threads = reply::config_value(&io_threads?).map(str::to_owned);
-
-        // A server without this setting replies with an empty list.
-        let never_repairs = matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
-        Ok(Settings { is_synced, io_threads, repairs_itself: !never_repairs })
-    })
-}
-
-async fn read_setting(connection: &Connection, name: &'static str) -> Result<Resp3Frame, Failure> {
-    let advice =
-        "trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off";
-    let reply = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
-    reply.map_err(|failure| failure.about(advice))
+pub(crate) async fn read_settings(connection: &Connection) -> Result<Settings, Failure> {
+    Settings::of(&SettingReplies::read(connection, SETTINGS.into()).await)
 }
 
 /// The text of `sign.lua` for this process.
@@ -142,28 +140,44 @@ pub(crate) fn sign<'a>(
     mode: AofMode,
 ) -> BoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
-        if marker.marker().is_none() {
-            return Ok(());
-        }
-
-        let process = match mode {
-            AofMode::Durable => server.run_id.as_str(),
-            // Valkey can start its I/O threads at run time, and is without them again after a
-            // restart. The marker's flag cannot record that, so overwrite the signature.
-            AofMode::RepliesEarly => NO_PROCESS,
-            AofMode::Unsynced | AofMode::IgnoresFailedSync | AofMode::RepairsItself => return Ok(()),
-        };
-
-        let hash = hashes.sign.clone();
-        let arguments = vec![
-            hash.into(),
-            2.into(),
-            keys::SIGNATURE_COMPANION.into(),
-            keys::SIGNATURE.into(),
-            process.into(),
-        ];
+        let Some(arguments) = sign_arguments(server, hashes, marker, mode) else { return Ok(()) };
         connection.command("EVALSHA", arguments).await.map(drop)
     })
+}
+
+/// Like [`sign`], but does not wait. The server runs it before any later request of this
+/// connection.
+pub(crate) fn sign_before_next_request(
+    connection: &Connection,
+    server: &Server,
+    hashes: &Hashes,
+    marker: &Marker,
+    mode: AofMode,
+) {
+    if let Some(arguments) = sign_arguments(server, hashes, marker, mode) {
+        connection.send_with_next("EVALSHA", &arguments);
+    }
+}
+
+/// The arguments of `EVALSHA` for a signature, or `None` if this server gets none.
+fn sign_arguments(server: &Server, hashes: &Hashes, marker: &Marker, mode: AofMode) -> Option<Vec<Value>> {
+    marker.marker()?;
+
+    let process = match mode {
+        AofMode::Durable => server.run_id.as_str(),
+        // Valkey can start its I/O threads at run time, and is without them again after a restart.
+        // The marker's flag cannot record that, so overwrite the signature.
+        AofMode::RepliesEarly => NO_PROCESS,
+        AofMode::Unsynced | AofMode::IgnoresFailedSync | AofMode::RepairsItself => return None,
+    };
+
+    Some(vec![
+        hashes.sign.clone().into(),
+        2.into(),
+        keys::SIGNATURE_COMPANION.into(),
+        keys::SIGNATURE.into(),
+        process.into(),
+    ])
 }
 
 /// Signs the AOF periodically, because a signature becomes outdated, and because an AOF rewrite

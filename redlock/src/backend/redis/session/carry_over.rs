@@ -74,7 +74,14 @@ async fn has_kept_data(
 
     // After a restart, only the AOF can prove that the data survived, and it is only checked with
     // `trustAof`.
-    let Some(replay) = facts.replay.clone() else { return Ok(false) };
+    if !state.config.trust_aof {
+        return Ok(false);
+    }
+
+    let replay = match facts.replay.clone() {
+        Some(replay) => replay,
+        None => aof::read_replay(connection).await,
+    };
     let verdict = aof::judge_restart(state, server, earlier, facts.aof, replay?);
     Ok(verdict == AofVerdict::Trusted)
 }

@@ -1,28 +1,32 @@
-//! Sets up a session, in two round trips if the server has a valid marker and our scripts.
+//! Sets up a session. A new client usually needs one round trip for that, and a reconnect two.
 //!
 //! 1. Logs in, loads `echo.lua` if it may be missing, and reads the clock, the ids, the marker and
-//!    the evidence about the AOF. A node's first setup also checks the user's permissions.
-//! 2. Tests for the scripts or loads them, signs the AOF, and runs the first probe. Then takes the
-//!    preflight readings if the permissions are known, or else checks the permissions. Finally
-//!    reads the process id again.
+//!    the evidence about the AOF. A node's first attempt also calls the general receipt, takes the
+//!    preflight readings and the probe, and then reads the process id again.
+//! 2. Tests for this session's scripts or loads them, signs the AOF, runs the probe, and checks the
+//!    user's permissions unless they are known. Finally reads the process id again.
+//!
+//! The second round trip is left out if the first has found [nothing unusual](is_ordinary). The
+//! signature is then sent ahead of the first request.
 //!
 //! A command is sent when it is first polled, so each `join` is a pipeline in the order of its
-//! arguments.
+//! arguments. No command of the first round trip has more than ten words, because a server would
+//! close the connection if the login has failed, and its reason could be lost.
 //!
-//! The first lock thus takes three round trips after the TCP and TLS handshakes, and less than
-//! 10 KB to each node. Missing scripts, a reconnect, a Cluster or a server without ids can add
-//! round trips.
+//! The first lock thus takes two round trips after the TCP and TLS handshakes, and less than 10 KB
+//! to each node.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
+use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join4, join5, try_join};
 
 use super::carry_over::carry_over;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview, Readings};
-use super::script_loading::{Bundle, ScriptSetup, load_echo};
-use super::server_reads::{read_clock, read_server};
+use super::script_loading::{Bundle, ScriptSetup, has_general_receipt, load_echo};
+use super::server_reads::{SettingReplies, read_clock, read_server, read_time};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
 use crate::backend::common::failure::Failure;
@@ -34,6 +38,7 @@ use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::{Connection, Outcome};
+use crate::id::Instant;
 use crate::node::{ClockReading, Identity, NodeErrorKind};
 use crate::protocol::safety::aof::AofMode;
 
@@ -45,15 +50,28 @@ pub(crate) struct Facts {
     pub(crate) server: Server,
     pub(crate) marker: Marker,
     pub(crate) aof: AofMode,
-    /// Only read with `trustAof`. A failure is ignored unless the server has restarted.
+    /// Only read with `trustAof`, and not on a node's first attempt. A failure is ignored unless
+    /// the server has restarted.
     pub(crate) replay: Option<Result<aof::Replay, Failure>>,
     clock: ClockReading,
-    /// The user's permissions. Only set if the second round trip should take the preflight
-    /// readings.
+    /// Whether the general receipt was called, and is missing.
+    lacks_receipt: bool,
     permissions: Option<Checked>,
+    readings: Option<Readings>,
+    /// When the probe was sent, and its result. Only set if no second round trip is needed for it.
+    probe: Option<(Instant, Identity)>,
 }
 
-/// Sets up a session on a connection. Each step has its own timeout, and nothing is written before
+/// The parts of a session that are known once the server has the scripts.
+struct Opened {
+    hashes: Hashes,
+    /// One reading from each round trip.
+    clocks: Vec<ClockReading>,
+    permissions: Option<Checked>,
+    probe: Option<(Instant, Identity)>,
+}
+
+/// Sets up a session on a connection. Each step has its own timeout, and no key is changed before
 /// `login` has succeeded.
 pub(crate) fn set_up<'a>(
     state: &'a NodeState,
@@ -65,7 +83,8 @@ pub(crate) fn set_up<'a>(
         // Only a failed login may end the join early, because its error explains why the reads fail
         // too.
         let reads = async {
-            Ok(state.dialer.timed("the first commands (INFO, TIME)", read_facts(state, connection)).await)
+            let reads = read_facts(state, config, connection);
+            Ok(state.dialer.timed("the first commands (INFO, TIME)", reads).await)
         };
         let ((), facts) = try_join(login, reads).await?;
         let mut facts = facts?;
@@ -76,24 +95,29 @@ pub(crate) fn set_up<'a>(
         // A changed marker needs new scripts, because it is embedded in them. A server without ids
         // always gets them loaded, because it may be a proxy whose shards have different scripts.
         let has_missed_script = connection.take_missing_script();
-        let lacks_scripts =
-            has_missed_script || marker != facts.marker || facts.server.missing_id().is_some();
+        let lacks_scripts = has_missed_script
+            || facts.lacks_receipt
+            || marker != facts.marker
+            || facts.server.missing_id().is_some();
         facts.marker = marker;
         connection.allow_batches(facts.server.accepts_batches());
 
         let bundle = Bundle::new(state, &facts.server, &facts.marker);
-        let mut session = None;
+        let mut opened = None;
         if !lacks_scripts {
-            let test = open(state, config, connection, &facts, &bundle, bundle.prepare_test());
-            session = state.dialer.timed("the test for the scripts", test).await?;
+            opened = open_with_loaded_scripts(state, connection, &facts, &bundle).await?;
         }
-        if session.is_none() {
-            let load = open(state, config, connection, &facts, &bundle, bundle.prepare_load());
-            session = with_load_timeout(state, load).await?;
+        if opened.is_none() {
+            // Nothing has shown yet that the server can run a script that is bound to its process.
+            // The examination's own readings include that check.
+            facts.readings = None;
+            let load = open(state, connection, &facts, &bundle, bundle.prepare_load());
+            opened = with_load_timeout(state, load).await?;
         }
-        let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
+        let opened = opened.ok_or_else(|| not_redis("it has lost a script"))?;
         state.is_new.store(false, Ordering::Relaxed);
 
+        let session = new_session(config, connection, facts, opened);
         if session.server.missing_id().is_some() {
             let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
             state.dialer.timed("the test for shards", detection).await?;
@@ -102,12 +126,63 @@ pub(crate) fn set_up<'a>(
     })
 }
 
+fn new_session(config: &RedisConfig, connection: &Arc<Connection>, facts: Facts, opened: Opened) -> Session {
+    let Facts { server, marker, aof, readings, .. } = facts;
+    let Opened { hashes, clocks, permissions, probe } = opened;
+    Session {
+        connection: Arc::clone(connection),
+        config: config.clone(),
+        process: server.process(),
+        server,
+        hashes,
+        marker,
+        aof,
+        first_probe: probe,
+        preview: Mutex::new(permissions.map(|permissions| Preview { clocks, permissions, readings })),
+    }
+}
+
+/// Completes the setup without loading scripts. Returns `None` if the server turns out to lack
+/// them.
+async fn open_with_loaded_scripts(
+    state: &NodeState,
+    connection: &Arc<Connection>,
+    facts: &Facts,
+    bundle: &Bundle,
+) -> Result<Option<Opened>, Failure> {
+    if !is_ordinary(state, facts) {
+        let test = open(state, connection, facts, bundle, bundle.prepare_test());
+        return state.dialer.timed("the test for the scripts", test).await;
+    }
+
+    aof::sign_before_next_request(connection, &facts.server, &bundle.hashes, &facts.marker, facts.aof);
+    Ok(Some(Opened {
+        hashes: bundle.hashes.clone(),
+        clocks: vec![facts.clock],
+        permissions: facts.permissions.clone(),
+        probe: facts.probe.clone(),
+    }))
+}
+
+/// Whether the first round trip is enough, on a server that has the general receipt.
+fn is_ordinary(state: &NodeState, facts: &Facts) -> bool {
+    // One slow reply must not make the server look slow, so it needs a second sample.
+    let round_trip = facts.clock.error().saturating_mul(2);
+    let is_fast = state.config.fast_round_trip.is_some_and(|limit| round_trip <= limit);
+
+    // The receipt may come from another process. A valid marker shows that a client has set up a
+    // session with this one, and has run a script that is bound to it.
+    let may_be_inherited = facts.server.may_inherit_scripts() && facts.marker.marker().is_none();
+
+    facts.probe.is_some() && is_fast && !may_be_inherited
+}
+
 /// Runs `load` with a timeout that grows each time it expires. If all clients of a slow server kept
 /// giving up and loading again, the server would stay too slow for any of them to succeed.
 async fn with_load_timeout(
     state: &NodeState,
-    load: BoxFuture<'_, Result<Option<Session>, Failure>>,
-) -> Result<Option<Session>, Failure> {
+    load: BoxFuture<'_, Result<Option<Opened>, Failure>>,
+) -> Result<Option<Opened>, Failure> {
     let factor = state.load_timeout_factor.load(Ordering::Relaxed);
     let in_time = state.dialer.timed_long(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
 
@@ -119,48 +194,60 @@ async fn with_load_timeout(
 /// The first round trip.
 fn read_facts<'a>(
     state: &'a NodeState,
+    config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
 ) -> BoxFuture<'a, Result<Facts, Failure>> {
     Box::pin(async move {
-        let config = &state.config;
         let is_new = state.is_new.load(Ordering::Relaxed);
         let has_failed = state.has_failed.load(Ordering::Relaxed);
         let is_first_attempt = is_new && !has_failed;
+        let is_guarded = state.config.restart_guard;
+        let trusts_aof = is_guarded && state.config.trust_aof;
+
+        // Only read ahead for preflight on the first attempt. A later session is probed again
+        // before it is examined, which discards the readings. Most masters of a Cluster would
+        // reject the check's key.
+        let reads_ahead = is_first_attempt && state.protections.preflight() && state.member_check.is_none();
+        let may_be_enough = is_first_attempt && state.config.fast_round_trip.is_some();
 
         // After a failed attempt, the server has probably restarted and lost its scripts.
         let echo = run_if(is_new || has_failed, || load_echo(connection));
 
-        let db = i64::from(config.database());
+        let db = i64::from(state.config.database());
         let select = run_if(db != 0, || connection.command("SELECT", vec![db.into()]));
-        let identify = join3(select, read_clock(state, connection), read_server(connection));
+        let identify = join3(select, read_time(state, connection), read_server(connection));
 
-        let stored = run_if(config.restart_guard, || marker::read_text(connection));
-        let evidence = run_if(config.restart_guard && config.trust_aof, || {
-            join(aof::read_settings(connection), aof::read_replay(connection))
-        });
+        // A new client seldom finds a server that has just restarted, so it reads the replay only
+        // on demand.
+        let stored = join3(
+            run_if(is_guarded, || marker::read_text(connection)),
+            SettingReplies::read(connection, setting_names(state, trusts_aof, reads_ahead)),
+            run_if(trusts_aof && !is_first_attempt, || aof::read_replay(connection)),
+        );
+        let ahead = join3(
+            run_if(is_first_attempt, || has_general_receipt(state, connection)),
+            run_if(reads_ahead, || preflight::read_ahead(state, config, connection)),
+            run_if(may_be_enough && is_guarded, || marker::read_counters(connection)),
+        );
+        let last_info = run_if(is_first_attempt, || read_process(connection));
 
-        // Only read ahead for preflight on the first attempt. A later session is probed again
-        // before it is examined, which discards the readings.
-        let is_examined_next = is_first_attempt && state.protections.preflight();
-        let permissions = run_if(is_examined_next, || preflight::permissions(connection));
-
-        let (echo, (selected, clock, server), stored, evidence, permissions) =
-            join5(echo, identify, stored, evidence, permissions).await;
+        let sent = state.env.now();
+        let (echo, identified, stored, ahead, last_info) =
+            join5(echo, identify, stored, ahead, last_info).await;
+        let (selected, clock, server) = identified;
+        let (stored, settings, replay) = stored;
+        let (has_receipt, early_replies, counters) = ahead;
 
         // Check the server's identity first, because that error would explain why the other
         // commands failed.
         let server = server?;
         selected.transpose()?;
-        let clock = clock?;
-        if config.restart_guard {
+        let (clock, server_time) = clock?;
+        if is_guarded {
             server.require_ids()?;
         }
 
-        let (settings, replay) = evidence.unzip();
-        let aof = match settings {
-            Some(settings) => settings?.mode(&server),
-            None => AofMode::Unsynced,
-        };
+        let aof = if trusts_aof { aof::Settings::of(&settings)?.mode(&server) } else { AofMode::Unsynced };
         let marker = match stored {
             Some(stored) => marker::compare(stored?, &server.run_id, &server.history),
             None => Marker::Unguarded,
@@ -171,13 +258,60 @@ fn read_facts<'a>(
         if is_new && let Some(Err(failure)) = echo {
             return Err(failure);
         }
+        if let Some(last_info) = last_info {
+            require_same_process(&server, &last_info?)?;
+        }
 
-        // Do not read ahead on a server that may be sharded. It could reject the check's key, and
-        // the retry would then be sent after the handshake's last command.
-        let permissions = if server.accepts_batches() { permissions.flatten() } else { None };
+        let preview = early_replies.and_then(|replies| replies.interpret(state, &server, &settings));
+        let (permissions, readings) = preview.unzip();
+        let identity = match counters {
+            Some(counters) => counters.identity(&server, &marker, server_time),
+            None => may_be_enough.then(|| server.identity()),
+        };
 
-        Ok(Facts { server, marker, aof, replay, clock, permissions })
+        Ok(Facts {
+            server,
+            marker,
+            aof,
+            replay,
+            clock,
+            lacks_receipt: has_receipt == Some(false),
+            permissions,
+            readings: readings.flatten(),
+            probe: identity.map(|identity| (sent, identity)),
+        })
     })
+}
+
+/// The settings that the first round trip reads. `trustAof` and preflight have several in common.
+fn setting_names(state: &NodeState, trusts_aof: bool, reads_ahead: bool) -> Vec<&'static str> {
+    let mut names = Vec::new();
+    if trusts_aof {
+        names.extend(aof::SETTINGS);
+    }
+    if reads_ahead {
+        names.extend(preflight::settings_to_read_ahead(&state.config));
+    }
+
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+/// The last command of a round trip, whose reply is for [`require_same_process`].
+fn read_process(connection: &Connection) -> BoxFuture<'_, Result<Resp3Frame, Failure>> {
+    connection.command("INFO", vec!["server".into()])
+}
+
+/// Fails if a proxy has switched the connection to another server since `server` was read. The
+/// replies may then describe either server, and the new one must not run the other's scripts.
+fn require_same_process(server: &Server, info: &Resp3Frame) -> Result<(), Failure> {
+    if reply::text(info).is_some_and(|info| server.is_described_by(info)) {
+        return Ok(());
+    }
+
+    let detail = "another server took over while the connection was being set up";
+    Err(Failure::new(NodeErrorKind::NotReady, detail))
 }
 
 /// Runs an optional part of a pipeline. The result is `None` if it was skipped.
@@ -188,12 +322,11 @@ fn run_if<F: Future>(is_needed: bool, start: impl FnOnce() -> F) -> OptionFuture
 /// The second round trip. Returns `None` if the server lacks the scripts.
 fn open<'a>(
     state: &'a NodeState,
-    config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
     bundle: &'a Bundle,
     scripts: ScriptSetup,
-) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
+) -> BoxFuture<'a, Result<Option<Opened>, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
 
@@ -202,67 +335,33 @@ fn open<'a>(
         let optional = join3(
             aof::sign(connection, server, &bundle.hashes, marker, *aof),
             probe(connection, facts, &bundle.hashes),
-            read_preview(state, config, connection, facts),
+            run_if(facts.permissions.is_none(), || preflight::permissions(connection)),
         );
         let sent = state.env.now();
-        let (clock, hashes, (_, mut identity, mut preview), last_info) = join4(
+        let (clock, hashes, (_, mut identity, permissions), last_info) = join4(
             read_clock(state, connection),
             bundle.run(connection, scripts),
             optional,
-            connection.command("INFO", vec!["server".into()]),
+            read_process(connection),
         )
         .await;
+        require_same_process(server, &last_info?)?;
 
-        // A proxy may have switched the connection to another server in the meantime. That server
-        // must not receive or run these scripts.
-        let is_same_process = reply::text(&last_info?).is_some_and(|info| server.is_described_by(info));
-        if !is_same_process {
-            let detail = "another server took over while the connection was being set up";
-            return Err(Failure::new(NodeErrorKind::NotReady, detail));
-        }
-
-        let clocks = [facts.clock, clock?];
+        let clocks = vec![facts.clock, clock?];
         let Some(hashes) = hashes? else { return Ok(None) };
         connection.set_echo_script(Some(hashes.echo.clone()));
 
         // A server or proxy that rewrites scripts reports different hashes, so the calls above used
         // the wrong ones. Sign again, and discard the other results.
+        let mut permissions = permissions.unwrap_or_else(|| facts.permissions.clone());
         if hashes.contradict(&bundle.hashes) {
             let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
             identity = None;
-            preview = None;
+            permissions = None;
         }
 
-        let preview = preview.map(|(permissions, readings)| Preview { clocks, permissions, readings });
-        Ok(Some(Session {
-            connection: Arc::clone(connection),
-            config: config.clone(),
-            server: server.clone(),
-            process: server.process(),
-            hashes,
-            marker: marker.clone(),
-            aof: *aof,
-            first_probe: identity.map(|identity| (sent, identity)),
-            preview: Mutex::new(preview),
-        }))
+        Ok(Some(Opened { hashes, clocks, permissions, probe: identity.map(|identity| (sent, identity)) }))
     })
-}
-
-/// Takes the readings for preflight if the permissions are known. Otherwise it reads only the
-/// permissions.
-async fn read_preview(
-    state: &NodeState,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    facts: &Facts,
-) -> Option<(Checked, Option<Readings>)> {
-    let Some(permissions) = &facts.permissions else {
-        let permissions = preflight::permissions(connection).await?;
-        return Some((permissions, None));
-    };
-
-    let readings = preflight::read_ahead(state, config, connection, &facts.server, permissions.clone()).await;
-    Some((permissions.clone(), readings))
 }
 
 /// Runs the first probe. Returns the server's identity, or `None` if the probe fails or the marker

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join3};
 
+use super::roster;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_change::QuarantineTimes;
 use crate::backend::common::marker_text::{self, MarkerState};
@@ -15,8 +16,12 @@ use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::codec::{keys, reply};
 use crate::backend::redis::transport::connection::Connection;
-use crate::id::micros;
-use crate::node::NodeErrorKind;
+use crate::id::{FencingToken, micros};
+use crate::node::{Identity, NodeErrorKind};
+
+/// How far a counter can be ahead of the server's clock without being recorded in [`keys::TOP`], in
+/// microseconds. The scripts have the same constant.
+const MAX_HINT_SKEW: u64 = 1_000_000;
 
 /// The server's marker. The stored text is empty if the server has none.
 pub(crate) type Marker = MarkerState<String>;
@@ -83,6 +88,44 @@ pub(crate) fn probe_call(hashes: &Hashes) -> ScriptCall {
     ScriptCall::new(hashes.of(Script::Probe), [keys::MARKER, keys::TOP])
 }
 
+/// The keys that a probe reads. A node's first round trip reads them with plain commands, because
+/// the hash of `probe.lua` depends on its replies.
+pub(crate) struct Counters {
+    roster: Result<Option<Vec<u8>>, Failure>,
+    top: Result<Resp3Frame, Failure>,
+    /// The marker, read last.
+    marker: Result<String, Failure>,
+}
+
+/// Must follow the reads of the server's time and of its marker.
+pub(crate) fn read_counters(connection: &Arc<Connection>) -> BoxFuture<'_, Counters> {
+    Box::pin(async move {
+        let top = connection.command("GET", vec![keys::TOP.into()]);
+        let (roster, top, marker) = join3(roster::read(connection), top, read_text(connection)).await;
+        Counters { roster, top, marker }
+    })
+}
+
+impl Counters {
+    /// The result that `probe.lua` would have had at `server_time`, or a higher bound. `None` if a
+    /// read has failed, or unless the server was admitted under `marker` throughout.
+    pub(crate) fn identity(self, server: &Server, marker: &Marker, server_time: u64) -> Option<Identity> {
+        let floor = marker.marker()?.floor?;
+
+        // A flush between the reads would have removed the highest counter.
+        if marker.stored() != Some(&self.marker.ok()?) {
+            return None;
+        }
+
+        let top = match self.top.ok()? {
+            Resp3Frame::Null => 0,
+            frame => reply::text(&frame)?.parse().ok()?,
+        };
+        let ceiling = server_time.saturating_add(MAX_HINT_SKEW).max(top).max(floor).min(FencingToken::MAX);
+        Some(Identity { ceiling: Some(ceiling), roster: self.roster.ok()?, ..server.identity() })
+    }
+}
+
 /// The arguments of `mark.lua`.
 pub(crate) struct MarkerUpdate {
     /// The update does nothing unless this text is still stored.
@@ -118,6 +161,26 @@ impl MarkerUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hint_skew_is_that_of_the_scripts() {
+        let constants = include_str!("../codec/scripts/lib/constants.lua");
+        assert!(constants.contains(&format!("local MAX_HINT_SKEW = {MAX_HINT_SKEW}\n")));
+    }
+
+    #[test]
+    fn counters_count_only_under_an_unchanged_marker() {
+        let stored = "1 0000000000000abc 000000000000feed 1 3 2 30000 10 20 77 a run1 repl1";
+        let info = "redis_version:7.0.0\nrun_id:run1\nrole:master\nmaster_replid:repl1\n";
+        let server = Server::from_info(info, info).unwrap();
+        let marker = compare(stored.to_owned(), "run1", "repl1");
+
+        for (last, counts) in [(stored, true), ("", false), (&stored.replace("abc", "abd"), false)] {
+            let counters =
+                Counters { roster: Ok(None), top: Ok(Resp3Frame::Null), marker: Ok(last.to_owned()) };
+            assert_eq!(counters.identity(&server, &marker, 0).is_some(), counts, "{last}");
+        }
+    }
 
     #[test]
     fn marker_needs_both_ids() {

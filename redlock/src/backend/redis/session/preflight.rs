@@ -1,6 +1,7 @@
 //! Reads a server's configuration for preflight. This takes three round trips, unless the handshake
 //! has left a [`Preview`]. It needs no extra permissions, and avoids commands that the user is not
-//! allowed to run.
+//! allowed to run. The handshake's readings precede the test of the permissions, so they rely on
+//! those that the user is [expected](permissions::is_expected) to have.
 
 mod aof;
 mod check;
@@ -16,15 +17,14 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{BoxFuture, join, join4};
+use futures::future::{BoxFuture, OptionFuture, join, join3, join4};
 
 use super::aof::{IO_THREADS, judge_restart, may_reply_early, read_replay, read_settings};
 use super::marker::{self, Marker};
-use super::server_reads::{info_text, read_clock};
+use super::server_reads::{SettingReplies, info_text, read_clock};
 use super::state::{NodeState, Session};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::reply;
-use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
@@ -33,6 +33,7 @@ use crate::node::{ClockReading, Code, Examination, Finding};
 use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
+use permissions::{ACL_GETUSER, CONFIG_GET};
 pub(crate) use replicated::adapt_to_replication;
 use settings::Settings;
 
@@ -43,10 +44,12 @@ const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
 /// before and after these reads.
 #[derive(Debug)]
 pub(crate) struct Preview {
-    pub(crate) clocks: [ClockReading; 2],
+    /// One reading from each round trip of the handshake.
+    pub(crate) clocks: Vec<ClockReading>,
     pub(crate) permissions: Checked,
-    /// Only present in a node's first session. The next probe discards them, so they are never
-    /// older than the latest probe.
+    /// Only present in a node's first session, for the examination that follows its first probe.
+    /// They leave out whether the default user may replay the AOF, because only reports for
+    /// operators use that, and reading it costs Redis 7.0 as much as the rest of a start.
     pub(crate) readings: Option<Readings>,
 }
 
@@ -61,28 +64,86 @@ fn optional_commands() -> [Vec<Value>; 2] {
 /// Checks which of the optional commands the user may run, for a [`Preview`]. This does not load a
 /// script or access a key.
 pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
-    // Use one call per command. A single call would have eleven words, and a server closes an
-    // unauthenticated connection if a command has more than ten.
-    let hash = hash_of(SCRIPT);
-    let [config, acl] = optional_commands()
-        .map(|command| connection.command("EVALSHA", check::arguments(&hash, None, &[command])));
-    let (config, acl) = join(config, acl).await;
-
-    let config = check::read(&config.ok()?)?;
-    let acl = check::read(&acl.ok()?)?;
-    let may = config.may.zip(acl.may).map(|(config, acl)| [config, acl].concat());
-    Some(Checked { refusal: None, may })
+    check::check_early(connection, None, optional_commands().into()).await
 }
 
-/// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
-pub(crate) async fn read_ahead(
-    state: &NodeState,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    server: &Server,
-    permissions: Checked,
-) -> Option<Readings> {
-    read(state, config, connection, server, &CheckResult::ScriptReply(permissions)).await.ok()
+/// The settings that [`EarlyReplies::interpret`] needs.
+pub(crate) fn settings_to_read_ahead(config: &RedisConfig) -> Vec<&'static str> {
+    if permissions::is_expected(config, CONFIG_GET) { judge::needed_settings() } else { Vec::new() }
+}
+
+/// The replies for a [`Preview`], from a round trip that does not know the server yet.
+pub(crate) struct EarlyReplies {
+    info: Result<Resp3Frame, Failure>,
+    /// The result for the [`tested_commands`], followed by the [`optional_commands`].
+    checked: Option<Checked>,
+    /// Whether the default user affects who can access this server.
+    needs_user: bool,
+    /// `None` if it is not needed, or the permission is not expected.
+    user: Option<Result<DefaultUser, Unread>>,
+}
+
+/// Sends the commands for a [`Preview`] at the first poll, except for the settings.
+pub(crate) fn read_ahead<'a>(
+    state: &'a NodeState,
+    config: &'a RedisConfig,
+    connection: &'a Arc<Connection>,
+) -> BoxFuture<'a, EarlyReplies> {
+    Box::pin(async move {
+        let mut commands = tested_commands(&state.config);
+        commands.extend(optional_commands());
+        let check = check::check_early(connection, Some(permissions::main_key(&state.config)), commands);
+
+        let needs_user = default_user_affects_access(state, config);
+        let reads_user = needs_user && permissions::is_expected(&state.config, ACL_GETUSER);
+        let user = OptionFuture::from(reads_user.then(|| default_user(connection)));
+
+        let (info, checked, user) = join3(connection.command("INFO", vec![]), check, user).await;
+        EarlyReplies { info, checked, needs_user, user }
+    })
+}
+
+impl EarlyReplies {
+    /// Returns the permissions for the [`optional_commands`], and the readings if none is missing.
+    pub(crate) fn interpret(
+        self,
+        state: &NodeState,
+        server: &Server,
+        settings: &SettingReplies,
+    ) -> Option<(Checked, Option<Readings>)> {
+        let may = self.checked.as_ref()?.may.as_deref();
+        let optional = may.and_then(<[_]>::last_chunk::<2>).map(Vec::from);
+        let permissions = Checked { refusal: None, may: optional };
+
+        let readings = self.readings(state, server, settings, &CheckResult::ScriptReply(permissions.clone()));
+        Some((permissions, readings))
+    }
+
+    /// Returns `None` if a read has failed, or if the user may read more than was expected.
+    fn readings(
+        self,
+        state: &NodeState,
+        server: &Server,
+        settings: &SettingReplies,
+        permissions: &CheckResult,
+    ) -> Option<Readings> {
+        let config = &state.config;
+        let may_read_settings = permissions::may_send(config, permissions, 0, CONFIG_GET);
+        if may_read_settings.is_ok() && !permissions::is_expected(config, CONFIG_GET) {
+            return None;
+        }
+        let settings = Settings::of(settings, &may_read_settings);
+
+        let open = match permissions::may_send(config, permissions, 1, ACL_GETUSER) {
+            _ if !self.needs_user => None,
+            Ok(()) => Some(self.user?.map(|user| user.is_open)),
+            Err(why) => Some(Err(why)),
+        };
+        let user = DefaultUserReadings { open, may_replay: None };
+
+        let checked = CheckResult::ScriptReply(self.checked?);
+        Readings::new(config, server, &self.info.ok()?, Ok(checked), settings, user).ok()
+    }
 }
 
 /// The server's status and settings, as far as the ACL allows reading them.
@@ -105,19 +166,58 @@ pub(crate) struct Readings {
     may_replay: Option<bool>,
 }
 
+impl Readings {
+    /// `checked` starts with the results for the [`tested_commands`].
+    fn new(
+        config: &RedisConfig,
+        server: &Server,
+        info: &Resp3Frame,
+        checked: Result<CheckResult, Failure>,
+        settings: Settings,
+        user: DefaultUserReadings,
+    ) -> Result<Self, Failure> {
+        // The server may have become a replica since it was last identified.
+        let info = info_text(info)?.to_owned();
+        Server::from_info(&info, &info)?;
+        let checked = checked?;
+
+        let needed = permissions::needed(config);
+        let missing = permissions::missing(&needed, &checked);
+        let may_track = checked.may().and_then(|may| may.get(needed.len()));
+        let must_poll = may_track == Some(&check::May::No);
+        let refusal = match checked {
+            CheckResult::ScriptReply(checked) => checked.refusal,
+            CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
+        };
+
+        Ok(Self {
+            info,
+            may_reply_early: may_reply_early(server, settings.get(IO_THREADS).ok()),
+            settings,
+            refusal,
+            missing,
+            must_poll,
+            open: user.open,
+            may_replay: user.may_replay,
+        })
+    }
+}
+
+/// The commands that the scripts need, and then `CLIENT TRACKING`, which shows whether waiters can
+/// be notified.
+fn tested_commands(config: &RedisConfig) -> Vec<Vec<Value>> {
+    let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
+    permissions::needed(config).into_iter().map(|need| need.words).chain([tracking]).collect()
+}
+
 /// Reads whatever the session's [`Preview`] lacks.
 async fn complete_preview(
     state: &NodeState,
     session: &Session,
 ) -> Result<(Vec<ClockReading>, Readings), Failure> {
     let Session { config, connection, server, .. } = session;
-    let ([first, second], permissions) = match take_recent_preview(state, session) {
-        Some(Preview { clocks: [first, second], readings: Some(readings), .. }) => {
-            // Use the faster of the two round trips. Two samples have no median, and one slow
-            // sample must not make the server look slow.
-            let faster = if first.error() < second.error() { first } else { second };
-            return Ok((vec![faster], readings));
-        }
+    let (mut clocks, permissions) = match take_recent_preview(state, session) {
+        Some(Preview { clocks, readings: Some(readings), .. }) => return Ok((clocks, readings)),
         Some(Preview { clocks, permissions, .. }) => (clocks, CheckResult::ScriptReply(permissions)),
         None => {
             let key = permissions::main_key(&state.config);
@@ -126,19 +226,31 @@ async fn complete_preview(
             let first = first?;
 
             let second = read_clock(state, connection).await?;
-            ([first, second], permissions?)
+            (vec![first, second], permissions?)
         }
     };
 
-    let (third, readings) =
+    let (last, readings) =
         join(read_clock(state, connection), read(state, config, connection, server, &permissions)).await;
-    Ok((vec![first, second, third?], readings?))
+    clocks.push(last?);
+    Ok((clocks, readings?))
 }
 
 fn take_recent_preview(state: &NodeState, session: &Session) -> Option<Preview> {
     let preview = lock(&session.preview).take()?;
-    let age = state.env.now().saturating_since(preview.clocks[1].taken);
+    let age = state.env.now().saturating_since(preview.clocks.last()?.taken);
     (age < MAX_PREVIEW_AGE).then_some(preview)
+}
+
+/// The round trips by which the server's speed is judged.
+fn round_trips(clocks: &[ClockReading]) -> Vec<Duration> {
+    let round_trips: Vec<_> = clocks.iter().map(|clock| clock.error().saturating_mul(2)).collect();
+
+    // Two samples have no median, and one slow sample must not make the server look slow.
+    if let [first, second] = round_trips[..] {
+        return vec![first.min(second)];
+    }
+    round_trips
 }
 
 /// Reads the server's settings, and returns the findings on them.
@@ -168,7 +280,7 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = clocks.iter().copied().min_by_key(ClockReading::error);
-    examination.round_trips = clocks.iter().map(|clock| clock.error().saturating_mul(2)).collect();
+    examination.round_trips = round_trips(&clocks);
     Ok(examination)
 }
 
@@ -185,7 +297,7 @@ pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'s
     let key = permissions::main_key(&state.config);
     let checked =
         check::check(&session.connection, &session.server, key, optional_commands().into()).await.ok()?;
-    let may_read = permissions::may_send(&state.config, &checked, 0, permissions::CONFIG_GET);
+    let may_read = permissions::may_send(&state.config, &checked, 0, CONFIG_GET);
     settings::read_one(&session.connection, name, may_read).await.ok()
 }
 
@@ -221,41 +333,16 @@ fn read<'a>(
     permissions: &'a CheckResult,
 ) -> BoxFuture<'a, Result<Readings, Failure>> {
     Box::pin(async move {
-        // Also check `CLIENT TRACKING`, which shows whether waiters can be notified.
-        let needed = permissions::needed(&state.config);
-        let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
-        let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]).collect();
-        let check = check::check(connection, server, permissions::main_key(&state.config), commands);
+        let key = permissions::main_key(&state.config);
+        let check = check::check(connection, server, key, tested_commands(&state.config));
 
-        let may_read = permissions::may_send(&state.config, permissions, 0, permissions::CONFIG_GET);
+        let may_read = permissions::may_send(&state.config, permissions, 0, CONFIG_GET);
         let settings = Settings::read(connection, may_read);
         let user = examine_default_user(state, config, connection, server, permissions);
         let (info, checked, settings, user) =
             join4(connection.command("INFO", vec![]), check, settings, user).await;
 
-        // The server may have become a replica since it was last identified.
-        let info = info_text(&info?)?.to_owned();
-        Server::from_info(&info, &info)?;
-        let checked = checked?;
-
-        let missing = permissions::missing(&needed, &checked);
-        let may_track = checked.may().and_then(|may| may.get(needed.len()));
-        let must_poll = may_track == Some(&check::May::No);
-        let refusal = match checked {
-            CheckResult::ScriptReply(checked) => checked.refusal,
-            CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
-        };
-
-        Ok(Readings {
-            info,
-            may_reply_early: may_reply_early(server, settings.get(IO_THREADS).ok()),
-            settings,
-            refusal,
-            missing,
-            must_poll,
-            open: user.open,
-            may_replay: user.may_replay,
-        })
+        Readings::new(&state.config, server, &info?, checked, settings, user)
     })
 }
 
@@ -282,16 +369,16 @@ async fn examine_default_user(
     server: &Server,
     permissions: &CheckResult,
 ) -> DefaultUserReadings {
-    let login = &state.config.access.login;
-    let affects_access =
-        judge::must_examine_default_user(&config.host, login.username.as_deref(), login.password.is_some());
+    let affects_access = default_user_affects_access(state, config);
     let affects_replay = aof::replays_as_default_user(&server.compatible);
     if !affects_access && !affects_replay {
         return DefaultUserReadings::default();
     }
 
-    let may_read = permissions::may_send(&state.config, permissions, 1, permissions::ACL_GETUSER);
-    let user = default_user(connection, may_read).await;
+    let user = match permissions::may_send(&state.config, permissions, 1, ACL_GETUSER) {
+        Ok(()) => default_user(connection).await,
+        Err(why) => Err(why),
+    };
 
     let mut readings = DefaultUserReadings::default();
     if affects_replay && let Ok(user) = &user {
@@ -303,15 +390,20 @@ async fn examine_default_user(
     readings
 }
 
+fn default_user_affects_access(state: &NodeState, config: &RedisConfig) -> bool {
+    let login = &state.config.access.login;
+    judge::must_examine_default_user(&config.host, login.username.as_deref(), login.password.is_some())
+}
+
 struct DefaultUser {
     /// Whether the default user needs no password.
     is_open: bool,
     may_replay: Option<bool>,
 }
 
-async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<DefaultUser, Unread> {
-    may?;
-    let frame = query(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
+async fn default_user(connection: &Connection) -> Result<DefaultUser, Unread> {
+    let reply = connection.command("ACL", vec!["GETUSER".into(), "default".into()]).await;
+    let frame = reply.map_err(|failure| judge::unread(&failure))?;
 
     // The reply contains hashes of passwords. Only the flags and permissions are read.
     let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
@@ -330,12 +422,4 @@ async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> 
 fn value_after<'a>(items: &'a [Resp3Frame], name: &str) -> Option<&'a Resp3Frame> {
     let index = items.iter().position(|item| reply::text(item) == Some(name))?;
     items.get(index + 1)
-}
-
-async fn query(
-    connection: &Arc<Connection>,
-    name: &'static str,
-    arguments: Vec<Value>,
-) -> Result<Resp3Frame, Unread> {
-    connection.command(name, arguments).await.map_err(|failure| judge::unread(&failure))
 }

@@ -6,6 +6,10 @@
 //! receipt, and skip loading if the server knows it. A server without ids gets the scripts on every
 //! connection.
 //!
+//! That receipt names the server's process and marker, which a first round trip does not know yet.
+//! So a *general receipt* is loaded with it, which names only the client's settings. It stands for
+//! the scripts of the current marker because a client that changes a marker loads them next.
+//!
 //! Safety does not depend on receipts. If a script is missing anyway, the first `NOSCRIPT` error
 //! triggers a reload.
 
@@ -25,6 +29,7 @@ use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
 use crate::node::NodeErrorKind;
+use crate::protections::Protections;
 
 /// The text of `echo.lua`. It is not bound to a server process, because it never grants a lock.
 const ECHO: &str = include_str!("../codec/scripts/echo.lua");
@@ -49,6 +54,7 @@ pub(crate) enum ScriptSetup {
 pub(crate) struct Bundle {
     inputs: Arc<ScriptInputs>,
     is_guarded: bool,
+    general_receipt: String,
     pub(crate) hashes: Hashes,
 }
 
@@ -64,13 +70,19 @@ impl Bundle {
         let inputs = Arc::new(inputs);
         let sign = hash_of(&aof::script(&inputs.server));
         let hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
-        Self { inputs, is_guarded, hashes }
+
+        // Releases to a promoted replica use scripts without a marker, even with the restart guard.
+        let has_marker = inputs.marker != Marker::Unguarded;
+        let general_receipt = general_receipt(config.database(), has_marker, &inputs.protections);
+        Self { inputs, is_guarded, general_receipt, hashes }
     }
 
     /// The text of the receipt. It names the scripts by their [`REVISION`] and their inputs,
-    /// because rendering them would slow every start down.
+    /// because rendering them would slow every start down. It is bound like them, so that it fails
+    /// on a server that could not run them.
     fn receipt(&self) -> String {
-        format!("-- redlock {} {REVISION} {}\n", self.inputs.server.run_id, self.inputs.digest())
+        let server = &self.inputs.server;
+        server.bind(format!("-- redlock {} {REVISION} {}\n", server.run_id, self.inputs.digest()))
     }
 
     /// Renders the scripts, in the order in which they are loaded.
@@ -87,7 +99,7 @@ impl Bundle {
 
     pub(crate) fn prepare_load(&self) -> ScriptSetup {
         let mut texts = self.scripts();
-        texts.push(self.receipt());
+        texts.extend([self.receipt(), self.general_receipt.clone()]);
         ScriptSetup::Load(texts)
     }
 
@@ -99,8 +111,7 @@ impl Bundle {
     ) -> Result<Option<Hashes>, Failure> {
         match setup {
             ScriptSetup::Test(receipt) => {
-                let is_loaded = connection.command("EVALSHA", vec![receipt.into(), 0.into()]).await.is_ok();
-                Ok(is_loaded.then(|| self.hashes.clone()))
+                Ok(has_receipt(connection, receipt).await.then(|| self.hashes.clone()))
             }
             ScriptSetup::Load(texts) => {
                 expect_echo(connection);
@@ -128,6 +139,28 @@ impl Bundle {
         let sign = rest.first()?;
         Some(Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded))
     }
+}
+
+/// The text of the general receipt. Each database has its own marker, and so its own scripts.
+fn general_receipt(database: u32, is_guarded: bool, protections: &Protections) -> String {
+    let mut text = format!("-- redlock {REVISION} {database} {is_guarded}");
+
+    // Leave out the default protections, because their `Debug` text depends on the `testing`
+    // feature.
+    if *protections != Protections::default() {
+        text += &format!(" {protections:?}");
+    }
+    text + "\n"
+}
+
+/// Whether a client with the settings of this node has loaded its scripts.
+pub(crate) async fn has_general_receipt(state: &NodeState, connection: &Connection) -> bool {
+    let text = general_receipt(state.config.database(), state.config.restart_guard, &state.protections);
+    has_receipt(connection, hash_of(&text)).await
+}
+
+async fn has_receipt(connection: &Connection, hash: Str) -> bool {
+    connection.command("EVALSHA", vec![hash.into(), 0.into()]).await.is_ok()
 }
 
 /// Tells a new connection that it can call `echo.lua`. Either the server already has that script,
@@ -183,7 +216,6 @@ mod tests {
 
     use super::*;
     use crate::backend::common::marker_text;
-    use crate::protections::Protections;
 
     fn bundle(version: &str, marker: Marker, protections: Protections) -> Bundle {
         let run_id = version.replace('.', "");
@@ -234,11 +266,21 @@ mod tests {
         assert_eq!(receipts.len(), bundles.len());
     }
 
+    #[test]
+    fn general_receipt_differs_only_for_scripts_without_a_marker() {
+        let [unguarded, quarantined, admitted] =
+            [Marker::Unguarded, marked("31000", "-"), marked("31000", "77")]
+                .map(|marker| bundle("7.0.0", marker, Protections::default()).general_receipt);
+        assert_eq!(quarantined, admitted);
+        assert_ne!(unguarded, admitted);
+    }
+
     #[cfg(feature = "testing")]
     #[test]
     fn disabled_safeguard_changes_the_receipt() {
         let all = bundle("7.0.0", Marker::Unguarded, Protections::default());
         let fewer = bundle("7.0.0", Marker::Unguarded, Protections::without("never_shorten").unwrap());
         assert_ne!(all.receipt(), fewer.receipt());
+        assert_ne!(all.general_receipt, fewer.general_receipt);
     }
 }

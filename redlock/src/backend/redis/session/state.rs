@@ -97,6 +97,13 @@ impl Session {
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.marker.incarnation(|| self.process)
     }
+
+    /// Makes the next examination read the server, instead of using the handshake's readings.
+    pub(crate) fn discard_readings(&self) {
+        if let Some(preview) = &mut *lock(&self.preview) {
+            preview.readings = None;
+        }
+    }
 }
 
 impl NodeState {

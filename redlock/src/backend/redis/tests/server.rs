@@ -47,6 +47,8 @@ pub(crate) struct State {
     pub(crate) time: u64,
     /// No reply is sent while this is set.
     pub(crate) is_stalled: bool,
+    /// Whether any command has arrived, even if its reply is stalled.
+    pub(crate) has_request: bool,
     /// The error to return for the next script call that has a call id.
     pub(crate) next_error: Option<&'static str>,
     /// The reply code to return for the next script call that has a call id.
@@ -266,6 +268,7 @@ async fn serve(state: Arc<Mutex<State>>, mut stream: BufReader<TcpStream>) -> Op
             arguments.push(bytes);
         }
 
+        lock(&state).has_request = true;
         eventually(|| !lock(&state).is_stalled).await;
         let reply = lock(&state).execute(&arguments);
         stream.write_all(reply.as_bytes()).await.ok()?;

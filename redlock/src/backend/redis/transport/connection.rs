@@ -184,6 +184,19 @@ impl Connection {
         })
     }
 
+    /// Sends a command whose reply is ignored. It waits a moment for the next request, so that a
+    /// server that syncs every write needs only one sync for both.
+    pub(crate) fn send_with_next(&self, command: &'static str, arguments: &[Value]) {
+        let (sender, _) = oneshot::channel();
+        let now = self.env.now();
+        let Ok(mut output) = self.open_output() else { return };
+        output.append_command(now, (command, arguments), Proof::Echo, Awaited::Command(sender));
+
+        // No task may be woken while the output is locked.
+        drop(output);
+        self.flusher.arrange(Flush::Later);
+    }
+
     /// Sends `PING` or `AUTH` at the start of a connection. Nothing relies on these replies for
     /// safety, so they need no call id.
     pub(crate) async fn call_first(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {

@@ -1,6 +1,7 @@
 //! Servers that send false replies during the handshake or preflight.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -8,7 +9,8 @@ use futures::future::join_all;
 use redlock::backend::redis::RedisConfig;
 use redlock::node::{Examination, Node};
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::hostile::{HostileServer, Treatment};
+use redlock_testkit::armed::ArmedFault;
+use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::support::{eventually, patient, redis_config};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
@@ -106,7 +108,10 @@ fn assert_abandoned_at(commands: &[&'static str]) {
         .flat_map(|&command| treatments.iter().map(move |treatment| (command, treatment.clone())))
         .map(|(command, treatment)| {
             let server = HostileServer::before(&real);
-            let fault = server.on(command, treatment);
+            let fault = match treatment {
+                Treatment::Late(_) => on_first(&server, command, treatment),
+                _ => server.on(command, treatment),
+            };
             (start_with(guarded(&server).connect_timeout(TIMEOUT), &env), server, fault)
         })
         .collect();
@@ -117,6 +122,16 @@ fn assert_abandoned_at(commands: &[&'static str]) {
         eventually("no connection is left", || server.connections() == 0);
     }
     assert_no_panic();
+}
+
+/// One late reply delays the whole pipeline. The delays of several would add up in the proxy, which
+/// notices a closed connection only after the last of them.
+fn on_first(server: &HostileServer, command: &'static str, treatment: Treatment) -> ArmedFault {
+    let has_fired = AtomicBool::new(false);
+    server.behave(move |request| match is(request, command) && !has_fired.swap(true, SeqCst) {
+        true => treatment.clone(),
+        false => Treatment::Pass,
+    })
 }
 
 #[test]

@@ -13,8 +13,8 @@ use super::*;
 
 #[test]
 fn server_change_during_the_handshake_is_detected() {
-    // The id is read again after the test for the scripts, and after their load.
-    for (has_scripts, read) in [(true, 1), (false, 1), (false, 2)] {
+    // The id is read again after the first readings, and after the test or the load of the scripts.
+    for (has_scripts, read) in [(true, 1), (true, 2), (false, 1), (false, 2)] {
         let server = RedisServer::start().unwrap();
         drop(has_scripts.then(|| connected(config(&server))));
         assert_takeover_is_noticed(&server, read);

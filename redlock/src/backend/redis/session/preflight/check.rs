@@ -11,20 +11,24 @@ use std::sync::Arc;
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
 use super::judge::Unread;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::verbatim;
 use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::script_loading::load_and_call;
 use crate::backend::redis::transport::connection::Connection;
 use crate::node::{Cause, NodeErrorKind};
 
 /// The text of `check.lua`. It is the same for every server, so the handshake can call it before it
-/// knows the process. For a call with a key, it is first [bound](Server::bind) to the process.
+/// knows the process. An examination first [binds](Server::bind) it to the process.
 pub(crate) const SCRIPT: &str = include_str!("../../codec/scripts/check.lua");
+
+/// A server closes a connection that has not logged in if a command has more words than this.
+const MAX_WORDS: usize = 10;
 
 /// Whether we may run a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,6 +120,47 @@ pub(super) fn check<'a>(
     })
 }
 
+/// Runs the check during the handshake, when the login may yet fail. All calls are sent at the
+/// first poll. Returns `None` if any of them fails, for example because the script is not loaded.
+pub(super) fn check_early(
+    connection: &Connection,
+    key: Option<Value>,
+    commands: Vec<Vec<Value>>,
+) -> BoxFuture<'_, Option<Checked>> {
+    Box::pin(async move {
+        let calls = short_calls(key, &commands).into_iter().map(|call| connection.command("EVALSHA", call));
+
+        let mut all = Checked { refusal: None, may: Some(Vec::new()) };
+        for reply in join_all(calls).await {
+            let checked = read(&reply.ok()?)?;
+            all.refusal = all.refusal.or(checked.refusal);
+            all.may = all.may.zip(checked.may).map(|(earlier, may)| [earlier, may].concat());
+        }
+
+        // The answers are matched to the commands by their position.
+        let is_complete = all.may.as_ref().is_none_or(|may| may.len() == commands.len());
+        is_complete.then_some(all)
+    })
+}
+
+/// Spreads the commands over calls of at most [`MAX_WORDS`], in order. The last call has the key.
+fn short_calls(key: Option<Value>, mut commands: &[Vec<Value>]) -> Vec<Vec<Value>> {
+    let hash = hash_of(SCRIPT);
+    // `EVALSHA` itself is one of the words.
+    let fits = |commands: &[Vec<Value>]| arguments(&hash, None, commands).len() < MAX_WORDS;
+
+    let mut calls = Vec::new();
+    while commands.len() > 1 {
+        let count = if commands.len() > 2 && fits(&commands[..2]) { 2 } else { 1 };
+        let (first, rest) = commands.split_at(count);
+        calls.push(arguments(&hash, None, first));
+        commands = rest;
+    }
+
+    calls.push(arguments(&hash, key, commands));
+    calls
+}
+
 async fn call(
     connection: &Connection,
     hash: Str,
@@ -133,7 +178,7 @@ async fn call(
 }
 
 /// The arguments of EVALSHA.
-pub(super) fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>]) -> Vec<Value> {
+fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>]) -> Vec<Value> {
     let mut all: Vec<Value> = vec![hash.clone().into(), i64::from(key.is_some()).into()];
     all.extend(key);
     for words in commands {
@@ -145,7 +190,7 @@ pub(super) fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>])
 
 /// Parses the reply of `check.lua`: the error of the write or an empty text, and a code for each
 /// command.
-pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
+fn read(frame: &Resp3Frame) -> Option<Checked> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     let (refusal, codes) = data.split_first()?;
 

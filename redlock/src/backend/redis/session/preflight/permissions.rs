@@ -47,11 +47,13 @@ pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
         samples.extend([keys::MARKER, keys::TOP].map(|key| (key.to_owned(), key.as_bytes().to_vec())));
     }
 
+    // In this order, each short command has a long neighbour, with which it shares a call of the
+    // handshake.
     let mut all = Vec::new();
-    for name in ["SET", "GET"] {
-        all.extend(samples.iter().map(|(pattern, key)| need(name, pattern, key)));
+    for (pattern, key) in &samples {
+        all.extend(["SET", "GET"].map(|name| need(name, pattern, key)));
     }
-    for name in ["DEL", "PTTL", "PEXPIRE"] {
+    for name in ["DEL", "PEXPIRE", "PTTL"] {
         all.push(need(name, &main_pattern, &main));
     }
     all
@@ -125,13 +127,14 @@ pub(super) fn may_send(
             let user = config.access.login.username.as_deref().unwrap_or("default");
             Err(Unread::denied(format!("user {user} lacks the permission ({permission})")))
         }
-        None if acl::is_expected(permission, config)
-            || (permission == CONFIG_GET && config.expects_config_get) =>
-        {
-            Ok(())
-        }
+        None if is_expected(config, permission) => Ok(()),
         None => Err(untestable()),
     }
+}
+
+/// Whether a command is sent although its permission has not been tested.
+pub(super) fn is_expected(config: &RedisConfig, permission: &str) -> bool {
+    acl::is_expected(permission, config) || (permission == CONFIG_GET && config.expects_config_get)
 }
 
 fn untestable() -> Unread {

@@ -1,12 +1,8 @@
 //! The settings that the checks read with `CONFIG GET`, by name.
 
-use std::sync::Arc;
-
-use futures::future::join_all;
-
 use super::judge::{self, Unread};
-use super::query;
 use crate::backend::redis::codec::reply;
+use crate::backend::redis::session::server_reads::SettingReplies;
 use crate::backend::redis::transport::connection::Connection;
 
 /// The value of each setting that a check has asked for, or the reason why it could not be read.
@@ -16,10 +12,18 @@ pub(super) struct Settings(pub(super) Vec<(&'static str, Result<String, Unread>)
 impl Settings {
     /// Reads the settings of all checks. All commands are sent at the first poll, and none unless
     /// `may_read` permits it.
-    pub(super) async fn read(connection: &Arc<Connection>, may_read: Result<(), Unread>) -> Self {
-        let names = judge::needed_settings();
-        let values = join_all(names.iter().map(|name| read_one(connection, name, may_read.clone()))).await;
-        Self(names.into_iter().zip(values).collect())
+    pub(super) async fn read(connection: &Connection, may_read: Result<(), Unread>) -> Self {
+        let names = if may_read.is_ok() { judge::needed_settings() } else { Vec::new() };
+        Self::of(&SettingReplies::read(connection, names).await, &may_read)
+    }
+
+    /// Parses the settings of all checks. If `may_read` is an error, that is the result for each.
+    pub(super) fn of(replies: &SettingReplies, may_read: &Result<(), Unread>) -> Self {
+        let mut values = Vec::new();
+        for name in judge::needed_settings() {
+            values.push((name, may_read.clone().and_then(|()| value(replies, name))));
+        }
+        Self(values)
     }
 
     pub(super) fn get(&self, name: &str) -> Result<&str, Unread> {
@@ -37,11 +41,15 @@ impl Settings {
 }
 
 pub(super) async fn read_one(
-    connection: &Arc<Connection>,
+    connection: &Connection,
     name: &'static str,
     may_read: Result<(), Unread>,
 ) -> Result<String, Unread> {
     may_read?;
-    let frame = query(connection, "CONFIG", vec!["GET".into(), name.into()]).await?;
-    judge::setting(reply::texts(&frame).as_deref(), name)
+    value(&SettingReplies::read(connection, vec![name]).await, name)
+}
+
+fn value(replies: &SettingReplies, name: &str) -> Result<String, Unread> {
+    let frame = replies.get(name).map_err(|failure| judge::unread(&failure))?;
+    judge::setting(reply::texts(frame).as_deref(), name)
 }

@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, Severity, offsets};
 use crate::engine::fleet::voting::rejection;
+use crate::engine::settings::fast_round_trip;
 use crate::node::{
     ClockReading, Code, Detail, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
 };
-
-/// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves
-/// too little headroom for a latency spike.
-const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 
 /// All findings: first those about the nodes together, then those of each node.
 pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
@@ -351,7 +348,7 @@ fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<Finding>
     let median = *round_trips.get(round_trips.len() / 2)?;
 
     let timeout = criteria.node_timeout;
-    if median <= timeout / SLOW_TIMEOUT_DIVISOR {
+    if median <= fast_round_trip(timeout) {
         let passed = Code::FastReplies.good(format!("answers in {median:.1?}"));
         return Some(passed.with_detail(Detail::Measured(median)));
     }
