@@ -133,7 +133,7 @@ fn floods_keep_all_invariants() {
 #[test]
 fn late_polls_keep_all_invariants() {
     // Few seeds have a late handoff, so begin with one that does.
-    let seeds = [1648].into_iter().chain(simulation::seeds_with("mixed", &["LatePolls", "Tasks"]));
+    let seeds = [1993].into_iter().chain(simulation::seeds_with("mixed", &["LatePolls", "Tasks"]));
     assert_runs_pass_and_reach(seeds, "handed over to a caller that is a TTL late");
 }
 
