@@ -145,8 +145,8 @@ pub(crate) fn sign<'a>(
     })
 }
 
-/// Like [`sign`], but does not wait. The server runs it before any later request of this
-/// connection.
+/// Like [`sign`], but the signature is sent with the next request of this connection, and runs
+/// before it. An idle connection sends it with its first ping.
 pub(crate) fn sign_before_next_request(
     connection: &Connection,
     server: &Server,
@@ -155,7 +155,7 @@ pub(crate) fn sign_before_next_request(
     mode: AofMode,
 ) {
     if let Some(arguments) = sign_arguments(server, hashes, marker, mode) {
-        connection.send_with_next("EVALSHA", &arguments);
+        connection.send_with_next("EVALSHA", arguments);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads a server's configuration for preflight. This takes three round trips, unless the handshake
 //! has left a [`Preview`]. It needs no extra permissions, and avoids commands that the user is not
 //! allowed to run. The handshake's readings precede the test of the permissions, so they rely on
-//! those that the user is [expected](permissions::is_expected) to have.
+//! those that the user is [expected](acl::is_expected) to have.
 
 mod aof;
 mod check;
@@ -26,7 +26,7 @@ use super::state::{NodeState, Session};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
-use crate::backend::redis::config::RedisConfig;
+use crate::backend::redis::config::{RedisConfig, acl};
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::node::{ClockReading, Code, Examination, Finding};
@@ -69,7 +69,7 @@ pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
 
 /// The settings that [`EarlyReplies::interpret`] needs.
 pub(crate) fn settings_to_read_ahead(config: &RedisConfig) -> Vec<&'static str> {
-    if permissions::is_expected(config, CONFIG_GET) { judge::needed_settings() } else { Vec::new() }
+    if acl::is_expected(CONFIG_GET, config) { judge::needed_settings() } else { Vec::new() }
 }
 
 /// The replies for a [`Preview`], from a round trip that does not know the server yet.
@@ -95,7 +95,7 @@ pub(crate) fn read_ahead<'a>(
         let check = check::check_early(connection, Some(permissions::main_key(&state.config)), commands);
 
         let needs_user = default_user_affects_access(state, config);
-        let reads_user = needs_user && permissions::is_expected(&state.config, ACL_GETUSER);
+        let reads_user = needs_user && acl::is_expected(ACL_GETUSER, &state.config);
         let user = OptionFuture::from(reads_user.then(|| default_user(connection)));
 
         let (info, checked, user) = join3(connection.command("INFO", vec![]), check, user).await;
@@ -129,7 +129,7 @@ impl EarlyReplies {
     ) -> Option<Readings> {
         let config = &state.config;
         let may_read_settings = permissions::may_send(config, permissions, 0, CONFIG_GET);
-        if may_read_settings.is_ok() && !permissions::is_expected(config, CONFIG_GET) {
+        if may_read_settings.is_ok() && !acl::is_expected(CONFIG_GET, config) {
             return None;
         }
         let settings = Settings::of(settings, &may_read_settings);

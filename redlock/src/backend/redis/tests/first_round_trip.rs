@@ -8,7 +8,6 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::{RedisConfig, RedisNode};
-use crate::env::Env;
 use crate::id::FencingToken;
 use crate::node::Node;
 
@@ -102,20 +101,15 @@ async fn signature_precedes_the_first_acquire() {
 }
 
 #[tokio::test]
-async fn signature_is_sent_without_an_acquire() {
+async fn signature_waits_for_the_next_request() {
     let server = FakeRedis::marked().await;
-    let env = ManualEnv::new();
-    let node = start_node(config(&server).trust_aof(true), env.clone());
-    node.state.connectivity.first().await.unwrap();
+    let node = connect(config(&server).trust_aof(true)).await;
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    assert!(server.received(keys::SIGNATURE_COMPANION).is_empty());
 
-    // The first regular signature is only due after several seconds.
-    let start = env.now();
-    eventually(|| {
-        env.advance(Duration::from_micros(100));
-        !server.received(keys::SIGNATURE_COMPANION).is_empty()
-    })
-    .await;
-    assert!(env.now().saturating_since(start) < SECOND / 5);
+    // This is the ping of an idle connection.
+    node.session().unwrap().connection.command("TIME", Vec::new()).await.unwrap();
+    assert_eq!(server.received(keys::SIGNATURE_COMPANION).len(), 1);
 }
 
 /// A longer command would make a server that has refused the login close the connection.

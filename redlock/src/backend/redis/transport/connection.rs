@@ -184,17 +184,12 @@ impl Connection {
         })
     }
 
-    /// Sends a command whose reply is ignored. It waits a moment for the next request, so that a
-    /// server that syncs every write needs only one sync for both.
-    pub(crate) fn send_with_next(&self, command: &'static str, arguments: &[Value]) {
-        let (sender, _) = oneshot::channel();
-        let now = self.env.now();
-        let Ok(mut output) = self.open_output() else { return };
-        output.append_command(now, (command, arguments), Proof::Echo, Awaited::Command(sender));
-
-        // No task may be woken while the output is locked.
-        drop(output);
-        self.flusher.arrange(Flush::Later);
+    /// Keeps a command until the next request, and then sends it first. Its reply is ignored.
+    ///
+    /// A server that syncs every write then needs only one sync for both. If the command were sent
+    /// on its own, a request that followed shortly would have to wait for two.
+    pub(crate) fn send_with_next(&self, command: &'static str, arguments: Vec<Value>) {
+        lock(&self.output).prelude = Some((command, arguments));
     }
 
     /// Sends `PING` or `AUTH` at the start of a connection. Nothing relies on these replies for

@@ -1,10 +1,10 @@
 //! Checks, with a single script, whether a server accepts writes and which commands the user may
 //! run.
 //!
-//! Commands are not simply tried, because the server records each denied command in its `ACL LOG`,
-//! which security monitoring may alert on. Instead, from Redis 7.0 on, the script asks what the ACL
-//! allows (`redis.acl_check_cmd`). To see whether the server accepts writes, it makes a no-op write
-//! to a missing key.
+//! The script does not try those commands, because the server records each denied command in its
+//! `ACL LOG`, which security monitoring may alert on. Instead, from Redis 7.0 on, it asks what the
+//! ACL allows (`redis.acl_check_cmd`). To see whether the server accepts writes, it makes a no-op
+//! write to a missing key.
 
 use std::sync::Arc;
 

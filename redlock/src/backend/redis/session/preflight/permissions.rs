@@ -127,14 +127,13 @@ pub(super) fn may_send(
             let user = config.access.login.username.as_deref().unwrap_or("default");
             Err(Unread::denied(format!("user {user} lacks the permission ({permission})")))
         }
-        None if is_expected(config, permission) => Ok(()),
+        None if acl::is_expected(permission, config)
+            || (permission == CONFIG_GET && config.expects_config_get) =>
+        {
+            Ok(())
+        }
         None => Err(untestable()),
     }
-}
-
-/// Whether a command is sent although its permission has not been tested.
-pub(super) fn is_expected(config: &RedisConfig, permission: &str) -> bool {
-    acl::is_expected(permission, config) || (permission == CONFIG_GET && config.expects_config_get)
 }
 
 fn untestable() -> Unread {

@@ -34,8 +34,6 @@ pub(super) enum Flush {
     ByReader,
     /// A task on the caller's runtime flushes. The reader takes over after [`MAX_DEFERRAL`].
     ByCaller,
-    /// The reader flushes within [`MAX_DEFERRAL`], unless another request is written first.
-    Later,
 }
 
 pub(super) struct Flusher {
@@ -65,7 +63,6 @@ impl Flusher {
             Flush::NotNeeded => {}
             Flush::ByReader => self.needed.notify_one(),
             Flush::ByCaller => self.defer(),
-            Flush::Later => self.deferred.notify_one(),
         }
     }
 

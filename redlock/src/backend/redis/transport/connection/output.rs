@@ -12,6 +12,7 @@ use std::time::Duration;
 use fred::bytes_utils::Str;
 use fred::types::Value;
 use tokio::io::AsyncWrite as _;
+use tokio::sync::oneshot;
 
 use super::matching::{Awaited, Proof};
 use super::queue::{Route, SendQueue, Waiting};
@@ -27,6 +28,8 @@ pub(super) struct Output {
     /// `None` once the connection is closed.
     pub(super) stream: Option<WriteHalf>,
     pub(super) queue: SendQueue,
+    /// A command and its arguments, to be sent ahead of the next request.
+    pub(super) prelude: Option<(&'static str, Vec<Value>)>,
     /// The hash of `echo.lua`, while the server is expected to run it.
     echo_script: Option<Str>,
     /// `echo.lua` is not called before this time.
@@ -45,6 +48,7 @@ impl Output {
         Self {
             stream: Some(stream),
             queue,
+            prelude: None,
             echo_script: None,
             echo_paused_until: Instant::default(),
             unsent: Vec::new(),
@@ -64,6 +68,14 @@ impl Output {
         self.echo_paused_until = now.saturating_add(ECHO_RETRY_PAUSE);
     }
 
+    #[inline]
+    fn append_prelude(&mut self, now: Instant) {
+        let Some((name, arguments)) = self.prelude.take() else { return };
+
+        let (ignored, _) = oneshot::channel();
+        self.append_command(now, (name, &arguments), Proof::Echo, Awaited::Command(ignored));
+    }
+
     /// Appends a command whose reply has no id.
     pub(super) fn append_command(
         &mut self,
@@ -72,6 +84,7 @@ impl Output {
         proof: Proof,
         awaited: Awaited,
     ) {
+        self.append_prelude(now);
         self.queue.sent(now, proof, awaited);
         resp::encode(&mut self.unsent, name, arguments);
 
@@ -101,6 +114,7 @@ impl Output {
     }
 
     pub(super) fn append_script(&mut self, now: Instant, call: &ScriptCall, base: u64, awaited: Awaited) {
+        self.append_prelude(now);
         let id_and_base = self.queue.sent_script(now, base, awaited);
 
         let mut encoded = resp::Call::default();
@@ -122,6 +136,7 @@ impl Output {
         base: u64,
         waiting: Waiting,
     ) -> Flush {
+        self.append_prelude(now);
         match self.queue.route(request.operation.script(), now) {
             Route::Alone => {
                 self.queue.send_alone(request, base, waiting, &mut self.unsent);
