@@ -78,7 +78,7 @@ impl Queries {
             self.inspections
                 .run(key, move |driver| {
                     let name = name.clone();
-                    async move { inspect::inspect(&driver, name, timeout).await }
+                    async move { inspect::inspect_when_connected(&driver, name, timeout).await }
                 })
                 .await
         })

@@ -24,6 +24,8 @@ pub(crate) enum Cause {
     NoContact,
     /// The attempt has not left this process, which lacks descriptors or credentials.
     Local,
+    /// The first attempt to connect is still under way.
+    FirstAttempt,
     /// The server has not replied in time.
     Silent,
 

@@ -20,7 +20,7 @@ use crate::backend::common::reconnect::{ConnectionState, Connectivity, ControlRe
 use crate::backend::common::silence::Ttls;
 use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Incarnation, Ttl};
-use crate::node::{Effect, NodeError, NodeErrorKind};
+use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 use crate::protocol::safety::balancer::Sightings;
 use crate::telemetry;
@@ -129,7 +129,9 @@ impl Shard {
     pub(super) fn session(&self) -> Result<Arc<Session>, NodeError> {
         match &*self.state.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
-            ConnectionState::Connecting => Err(self.not_connected(&self.dialer.describe_first_attempt())),
+            ConnectionState::Connecting => {
+                Err(self.not_connected(&self.dialer.describe_first_attempt()).with_cause(Cause::FirstAttempt))
+            }
             ConnectionState::Disconnected(failure) => {
                 Err(failure.clone().about("not connected").to_error(&self.node))
             }

@@ -27,7 +27,9 @@ pub use holding::Holding;
 pub use list::ListError;
 pub(crate) use list::list;
 pub(crate) use long_keys::{LongKeys, lock_without_spare};
-pub(crate) use rounds::{inspect, inspect_all_nodes, inspect_with_rank, inspect_with_retries};
+pub(crate) use rounds::{
+    inspect, inspect_all_nodes, inspect_when_connected, inspect_with_rank, inspect_with_retries,
+};
 
 /// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for
 /// display and reporting, and may be outdated when it is returned. To find out whether you hold a

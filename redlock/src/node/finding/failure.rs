@@ -35,7 +35,10 @@ impl Finding {
 
 /// Whether nothing shows that a server is running at the address.
 fn has_no_connection(cause: Cause) -> bool {
-    matches!(cause, Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::Other)
+    matches!(
+        cause,
+        Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::FirstAttempt | Cause::Other
+    )
 }
 
 /// The advice for a server whose failure may pass. One that has replied, or has accepted a

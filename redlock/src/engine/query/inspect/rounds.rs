@@ -9,7 +9,7 @@ use super::{LockView, NodeView, Occupancy, log};
 use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator};
 use crate::id::LockName;
-use crate::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind};
+use crate::node::{Cause, Inspection, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
 
 /// The pauses before a query with an unknown result is repeated. It may have coincided with a round
@@ -43,6 +43,29 @@ pub(crate) fn inspect_all_nodes(
 /// Inspects a name on every node, and returns as soon as the holder is certain.
 pub(crate) async fn inspect(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     inspect_with_rank(Rank::Query, driver, name, timeout).await
+}
+
+/// Like [`inspect`], but an unknown result waits for the nodes that a new client is still
+/// connecting to, because its start has only waited for a quorum.
+pub(crate) async fn inspect_when_connected(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+    let view = inspect(driver, name, timeout).await;
+    if view.occupancy() != Occupancy::Unknown || driver.is_forked() {
+        return view;
+    }
+
+    let is_connecting = |&node: &usize| {
+        view.nodes[node].answer.as_ref().is_err_and(|error| error.cause == Cause::FirstAttempt)
+    };
+    let connecting: Vec<_> = (0..view.nodes.len()).filter(is_connecting).collect();
+    if connecting.is_empty() {
+        return view;
+    }
+
+    let probes = driver.probe_each(connecting, timeout).await;
+    if probes.iter().all(|(_, probe)| probe.is_err()) {
+        return view;
+    }
+    inspect(driver, view.name, timeout).await
 }
 
 /// Like [`inspect`]. Repeats it up to `MAX_SKIPS` times if flow control has dropped a request that

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
+use std::time::Duration;
 
 use redlock::{BuildError, Locks, LocksBuilder};
 use redlock_testkit::network::{Barrier, Network, Stage};
@@ -86,6 +87,35 @@ fn restricted_user_leaves_nothing_in_the_acl_log(redis: RedisKind) {
 
     let log = server.command(&["ACL", "LOG"]).unwrap();
     assert!(matches!(&log, Reply::Array(entries) if entries.is_empty()), "{log:?}");
+}
+
+#[test]
+fn reader_with_the_settings_of_trust_aof_leaves_nothing_in_the_acl_log() {
+    let server = RedisServer::start().unwrap();
+    block_on(client(server.url()).init()).unwrap();
+    block_on(client(server.url()).trust_aof(true).inspector()).unwrap();
+
+    let log = server.command(&["ACL", "LOG"]).unwrap();
+    assert!(matches!(&log, Reply::Array(entries) if entries.is_empty()), "{log:?}");
+}
+
+#[test]
+fn first_query_waits_for_a_distant_node_that_decides_it() {
+    let fleet = redlock::testing::servers::RedisFleet::start(3).unwrap();
+    let distant = Route::to(fleet.server(2));
+    let urls = [fleet.server(0).url(), fleet.server(1).url(), distant.url.clone()];
+    let builder = patient().nodes(urls).max_ttl(LONG);
+
+    let holder = block_on(builder.clone().init()).unwrap();
+    for node in &holder.nodes()[1..] {
+        assert!(is_granted(&acquire(node, "a", 1, 60_000)));
+    }
+    drop(holder);
+
+    let delay = Duration::from_millis(100);
+    distant.network.proxy(0, 0).delay(Some(delay..delay), 0);
+    let view = block_on(block_on(builder.inspector()).unwrap().look("a")).unwrap();
+    assert!(view.holder().is_some(), "{view:?}");
 }
 
 fn refused_login_is_named(redis: RedisKind) {
