@@ -68,6 +68,7 @@ fn prepare(args: &Args) -> io::Result<()> {
     if args.await_stdin {
         channel::receive_stdin()?;
     }
+    system::reopen_null_input();
 
     Ok(tty::sigttou().thread_unblock()?)
 }

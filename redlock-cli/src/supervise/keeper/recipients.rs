@@ -156,7 +156,7 @@ pub(super) fn steps<'a>(
 /// Whether a script has started this child with `&`, which also gives it `/dev/null` as stdin.
 ///
 /// That is better evidence than the signals, which runtimes such as Go and Node.js set up anew. It
-/// is lost if the script has the same stdin, as under systemd.
+/// is lost if the script has the same stdin, because it is a background job itself.
 fn is_background_job(
     child: &Process,
     script: &Process,

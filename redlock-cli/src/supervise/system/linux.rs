@@ -25,6 +25,8 @@ use super::process::{Process, below};
 use super::signals::SignalSet;
 use crate::mounts;
 
+const NULL_DEVICE: &str = "/dev/null";
+
 /// This very program, even if its file has been replaced since it started.
 pub(crate) fn own_executable() -> io::Result<PathBuf> {
     Ok("/proc/self/exe".into())
@@ -43,6 +45,24 @@ pub(crate) fn adopt_orphans() {
 /// Why orphans escape from this process, as they do under qemu-user 7.2.
 pub(crate) fn adoption_error() -> Option<Errno> {
     ADOPTION_ERROR.get().copied()
+}
+
+/// Whether this link below `/proc` stands for `/dev/null`, opened only for reading.
+fn is_read_only_null(link: &str) -> bool {
+    // The permissions of the link are the mode of the open file.
+    let is_read_only = fs::symlink_metadata(link).is_ok_and(|link| link.permissions().readonly());
+    is_read_only && fs::read_link(link).is_ok_and(|file| file == Path::new(NULL_DEVICE))
+}
+
+/// Opens stdin for writing too if it is `/dev/null`, as under systemd. The foreground commands of a
+/// script inherit that, and so differ from its [background jobs](Process::has_null_input).
+pub(crate) fn reopen_null_input() {
+    if is_read_only_null("/proc/self/fd/0")
+        && let Ok(null) = fs::File::options().read(true).write(true).open(NULL_DEVICE)
+    {
+        // The command can run with either.
+        let _ = rustix::stdio::dup2_stdin(null);
+    }
 }
 
 /// Asks the kernel to kill this process when its parent dies.
@@ -191,10 +211,7 @@ impl Process {
     /// Whether its stdin is `/dev/null`, opened only for reading as a shell does it. Container
     /// runtimes open it for writing too.
     pub(crate) fn has_null_input(&self) -> bool {
-        // The permissions of this link are the mode of the open file.
-        let link = format!("/proc/{}/fd/0", self.pid);
-        let is_read_only = fs::symlink_metadata(&link).is_ok_and(|link| link.permissions().readonly());
-        is_read_only && fs::read_link(&link).is_ok_and(|file| file == Path::new("/dev/null"))
+        is_read_only_null(&format!("/proc/{}/fd/0", self.pid))
     }
 
     /// Whether its only thread waits for input from a pipe.

@@ -26,6 +26,8 @@ pub(crate) fn adoption_error() -> Option<Errno> {
     None
 }
 
+pub(crate) fn reopen_null_input() {}
+
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! In each common form of entry script, the service gets one SIGTERM and finishes its drain.
 
-use std::process::{Command, Stdio};
+use std::fs::File;
+use std::process::Command;
 
 use rustix::process::Signal;
 
@@ -22,13 +23,14 @@ while not signals or (len(signals) == 1 and time.monotonic() < signals[0] + floa
 open('result', 'w').write('drained' if len(signals) == 1 else 'aborted')";
 
 /// Each script, and the drain that it allows. A drain of 7 s outlasts the signal to the steps.
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 8] = [
     ("exec SERVICE", "7"),
     ("SERVICE; echo next", "7"),
     ("SERVICE & wait", "7"),
     ("trap exit TERM; SERVICE & wait", "7"),
     ("trap 'kill $pid' TERM; SERVICE & pid=$!; wait $pid; wait $pid", "7"),
     ("trap 'kill $pid; wait $pid' TERM; SERVICE & pid=$!; wait", "7"),
+    ("trap 'kill $pid' TERM; SERVICE </dev/null & pid=$!; wait; wait", "7"),
     // The trap is delayed, so the service must get its signal as a step.
     ("trap : TERM; SERVICE", "2"),
 ];
@@ -41,8 +43,8 @@ if pid == 0: os.execv(sys.argv[1], sys.argv[1:])
 signal.signal(signal.SIGTERM, lambda *_: os.kill(pid, signal.SIGTERM))
 os.waitpid(pid, 0)";
 
-fn assert_all_drain(shell: &str, scripts: &[(&str, &str)], start: fn(Command) -> Process) {
-    let leaders = scripts.iter().map(|(script, drain)| {
+fn assert_all_drain(shell: &str, start: fn(Command) -> Process) {
+    let leaders = SCRIPTS.iter().map(|(script, drain)| {
         let sandbox = Sandbox::new();
         let script = script.replace("SERVICE", &format!("python3 -SIc \"$0\" {drain}"));
         let leader =
@@ -63,26 +65,30 @@ fn assert_all_drain(shell: &str, scripts: &[(&str, &str)], start: fn(Command) ->
 
 #[test]
 fn service_drains_without_a_terminal() {
-    assert_all_drain("bash", &SCRIPTS, Process::start);
+    assert_all_drain("bash", Process::start);
 }
 
 #[test]
 #[ignore = "second tier: waits for a drain"]
 fn service_drains_behind_dash() {
-    assert_all_drain("dash", &SCRIPTS, Process::start);
+    assert_all_drain("dash", Process::start);
 }
 
 #[test]
 #[ignore = "second tier: waits for a drain"]
 fn service_drains_on_a_terminal() {
-    assert_all_drain("bash", &SCRIPTS, |command| {
-        Process::start(wrapped(&["python3", "-c", TERMINAL], &command))
-    });
+    assert_all_drain("bash", |command| Process::start(wrapped(&["python3", "-c", TERMINAL], &command)));
 }
 
 #[test]
 #[ignore = "second tier: waits for a drain"]
 fn service_drains_with_the_stdin_of_systemd() {
-    // The last script's step looks like a background job there.
-    assert_all_drain("bash", &SCRIPTS[..6], |mut command| Process::spawn(command.stdin(Stdio::null())));
+    assert_all_drain("bash", |mut command| Process::spawn(command.stdin(File::open("/dev/null").unwrap())));
+}
+
+#[test]
+#[ignore = "second tier: waits for a drain"]
+fn service_drains_if_redlock_is_a_background_job() {
+    const STARTER: &str = r#"trap 'kill $pid' TERM; "$@" & pid=$!; wait; wait"#;
+    assert_all_drain("bash", |command| Process::start(wrapped(&["sh", "-c", STARTER, "sh"], &command)));
 }
