@@ -14,9 +14,7 @@ pub(crate) fn require(program: &str, advice: &str) -> Result<(), String> {
         return Err(format!("{program} is not an executable file{place}; {advice}"));
     };
 
-    if let Some(interpreter) = interpreter(&file)
-        && !is_executable(interpreter.as_ref())
-    {
+    if let Some(interpreter) = missing_interpreter(&file) {
         return Err(format!("{program} needs the interpreter {interpreter:?}; {advice}"));
     }
     Ok(())
@@ -38,13 +36,21 @@ fn is_executable(file: &Path) -> bool {
     file.is_file() && access(file, Access::EXEC_OK).is_ok()
 }
 
-/// The program in the first line of a script.
-fn interpreter(file: &Path) -> Option<String> {
+/// The program in the first line of a script, if it cannot be started. Behind `env`, that is the
+/// next word.
+fn missing_interpreter(file: &Path) -> Option<String> {
     // Linux reads no more of that line.
     let head = File::open(file).ok()?.take(256);
     let mut line = String::new();
     BufReader::new(head).read_line(&mut line).ok()?;
 
-    let mut words = line.strip_prefix("#!")?.split([' ', '\t', '\n']);
-    words.find(|word| !word.is_empty()).map(str::to_owned)
+    let mut words = line.strip_prefix("#!")?.split([' ', '\t', '\n']).filter(|word| !word.is_empty());
+    let first = words.next()?;
+    if !is_executable(first.as_ref()) {
+        return Some(first.to_owned());
+    }
+
+    // An option or a variable can change what `env` looks for.
+    let second = words.next().filter(|word| !word.starts_with('-') && !word.contains('='))?;
+    (first.ends_with("/env") && find_executable(second).is_none()).then(|| second.to_owned())
 }

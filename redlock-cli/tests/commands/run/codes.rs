@@ -178,7 +178,11 @@ fn program_that_cannot_be_started_leaves_the_job_due() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| finish(sandbox.run(&[&["--once-per", "1h", "-E", "9", "a"], words].concat()));
     sandbox.write("text", "");
-    for (name, text) in [("foreign", "#!/missing\n"), ("half", "#!/bin/sh\nrm half; ./missing\n")] {
+    for (name, text) in [
+        ("foreign", "#!/missing\n"),
+        ("searched", "#!/usr/bin/env missing\n"),
+        ("half", "#!/usr/bin/env sh\nrm half; ./missing\n"),
+    ] {
         std::fs::set_permissions(
             sandbox.write(name, text),
             std::os::unix::fs::PermissionsExt::from_mode(0o755),
@@ -186,7 +190,9 @@ fn program_that_cannot_be_started_leaves_the_job_due() {
         .unwrap();
     }
 
-    for (program, code) in [("./missing", 127), ("missing", 127), ("./text", 126), ("./foreign", 127)] {
+    for (program, code) in
+        [("./missing", 127), ("missing", 127), ("./text", 126), ("./foreign", 127), ("./searched", 127)]
+    {
         job(&[program]).exits(code);
     }
 
