@@ -145,3 +145,32 @@ fn member_of_zookeeper() {
 
     assert_faults_are_reported(doctor, "member-down", member!(ensemble.member(follower)));
 }
+
+#[test]
+#[cfg(feature = "zookeeper")]
+#[ignore = "second tier: ensembles start slowly"]
+fn member_of_zookeeper_that_lags_or_dies_behind_a_proxy() {
+    use redlock_testkit::network::{Network, Protocol};
+
+    let sandbox = Sandbox::new();
+    let ensemble = redlock::testing::servers::ZooKeeperEnsemble::start(3).unwrap();
+    let follower = (ensemble.leader().unwrap() + 1) % 3;
+    let mut addrs = ensemble.addresses();
+    let network = Network::start_for(Protocol::Bytes, &addrs[follower..=follower], 1).unwrap();
+    let proxy = network.proxy(0, 0);
+    addrs[follower] = proxy.reached_at();
+
+    let lag = |by: Option<std::time::Duration>| {
+        proxy.delay(by.map(|by| by..by), 0);
+        Ok(())
+    };
+    let member = Member {
+        address: proxy.reached_at(),
+        pause: &|| lag(Some(std::time::Duration::from_secs(1))),
+        resume: &|| lag(None),
+        kill: &|| ensemble.member(follower).kill(),
+    };
+    let doctor = with_table(&sandbox, &format!("[lock.zookeeper]\naddrs = {addrs:?}"));
+
+    assert_faults_are_reported(doctor, "member-down", &member);
+}

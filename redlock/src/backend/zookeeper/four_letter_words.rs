@@ -144,6 +144,11 @@ async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<Finding> 
         Some(Ok(text)) if text.contains(NOT_SERVING) => {
             ("has not joined the others".to_owned(), "check its connection to the other members")
         }
+        // A proxy in front of a dead member does this, and so does a member at its `maxClientCnxns`.
+        Some(Ok(text)) if text.is_empty() => (
+            "closes the connection without a reply".to_owned(),
+            "check that it runs, and that this machine is below its maxClientCnxns",
+        ),
         Some(Ok(_)) => return None,
         Some(Err(failure)) => (format!("does not answer: {failure}"), unreachable_advice(failure.cause)),
         None => (format!("does not answer within {timeout:?}"), unreachable_advice(Cause::Silent)),
