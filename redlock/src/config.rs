@@ -68,6 +68,7 @@
 //! * The keys for logins and TLS in `[lock.redlock]` are an error if no node is Redis. So are the
 //!   keys for TLS, if another store has a password and no TLS.
 //! * While `REDLOCK_CA_FILE` is set, a node without TLS is an error, even with `Locks::from_toml`.
+//!   A directory is exempt, and so is a list of only Unix sockets.
 //!
 //! # Damaged values
 //! A client with one of these values does not start. The command exits with 78, or with 64 for a

@@ -158,6 +158,7 @@ fn added_node_gets_its_own_login_from_a_file() {
     let utf16: Vec<u8> = url.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (bytes, cause) in [
         (&b"\n"[..], "one line"),
+        (SECRET.as_bytes(), "with the URL"),
         (format!("{url}\n{url}").as_bytes(), "one line"),
         (&utf16, "not UTF-8"),
         (url.repeat(1_000).as_bytes(), "larger than 16 KiB"),
@@ -303,6 +304,12 @@ fn ca_file_variable_needs_tls_on_every_node() {
     let keys = format!("caFile = {:?}\nrestartGuard = false", certificates.text("ca.crt"));
     let job = configured(&[server.tls_url().unwrap()], &keys, JOB);
     finish(with_ca(job)).exits(0).reports("REDLOCK_CA_FILE is set, but has no effect");
+
+    // Nothing crosses a network on the way to a directory or a socket.
+    let sandbox = Sandbox::new();
+    finish(with_ca(sandbox.run(&JOB[1..]))).exits(0);
+    let socket = format!("unix://{}", sandbox.path("missing").display());
+    finish(with_ca(redlock(["status", "--nodes", &socket]))).exits(69);
 }
 
 /// Texts that a template or an environment file has damaged, each with a part of its error.

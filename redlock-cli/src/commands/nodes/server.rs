@@ -58,7 +58,9 @@ fn read_url(path: &str) -> io::Result<String> {
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| io::Error::other("the file is not UTF-8; save it in that encoding"))?;
     let url = parse::trim(&text);
-    if url.is_empty() || url.contains(['\n', '\r']) {
+
+    // Without a scheme, this may be a password file, whose text would be shown as a host name.
+    if !url.contains("://") || url.contains(['\n', '\r']) {
         return Err(io::Error::other("the file must contain one line, with the URL"));
     }
     Ok(url.to_owned())

@@ -219,9 +219,14 @@ impl LocksBuilder {
 
     /// Fails if the user expects TLS, and this node has none.
     pub(super) fn refuse_missing_tls(&self, config: &mut NodeConfig) -> Result<(), BuildError> {
-        // A store in this process has no prefix, and nothing that TLS could protect.
-        let is_in_process = config.key_prefix().is_none();
-        if !self.expects_tls || is_in_process || config.has_tls() {
+        if !self.expects_tls || config.has_tls() {
+            return Ok(());
+        }
+
+        // Nothing crosses a network here, so TLS could protect nothing. But a socket in the list
+        // keeps the file from being applied to the other nodes.
+        let has_no_server = config.access_mut().is_none();
+        if has_no_server || (config.is_socket() && self.node_configs().all(|node| node.is_socket())) {
             return Ok(());
         }
 

@@ -17,7 +17,7 @@ impl NodeConfig {
             let Some(problem) = describe_damage(setting, text) else { continue };
 
             // A lost line break or quote can join the value with a URL or with the next variable.
-            let may_have_secret = text.contains(['@', '=']);
+            let may_have_secret = text.contains(['@', '=']) || text.trim().contains(['\n', '\r']);
             let value = (!may_have_secret).then(|| text.to_owned());
             return Err(BuildError::DamagedLocation { setting, value, problem });
         }

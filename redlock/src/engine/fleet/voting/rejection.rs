@@ -177,6 +177,14 @@ impl fmt::Display for ConfigMismatch {
                  file (in Rust: `.quorum({their_quorum})`). To change the quorum of all clients instead, stop them \
                  and run `redlock init` with the new value"
             ),
+            // `init` would take this server away from the other program without a word.
+            Self::Size { theirs, their_quorum, ours: 1, .. } => write!(
+                f,
+                "it belongs to a set of {theirs} nodes with a quorum of {their_quorum}, and this client has 1 with a \
+                 quorum of 1; all clients must name the same nodes. If another program uses that set, use its list. \
+                 Only if the two share no lock name does restartGuard = false work too. To move all clients to this \
+                 one node, stop them and run `redlock init` (in Rust: `.init()`, once)"
+            ),
             Self::Size { theirs, their_quorum, ours, our_quorum } => write!(
                 f,
                 "it belongs to a set of {theirs} {} with a quorum of {their_quorum}, and this client has {ours} \
