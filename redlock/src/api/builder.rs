@@ -12,6 +12,7 @@ mod mixed_schemes;
 mod node_config;
 mod node_set;
 mod stale_names;
+mod startup;
 mod suspicious;
 mod unguardable;
 mod user_node;
@@ -41,11 +42,11 @@ use crate::backend::redis::RedisConfig;
 #[cfg(feature = "zookeeper")]
 use crate::backend::zookeeper::ZooKeeperConfig;
 
-use connect::{WaitFor, refuse_duplicates};
 pub use error::BuildError;
 pub(crate) use node_config::NodeConfig;
 #[cfg(all(feature = "config", feature = "redis"))]
 pub(crate) use node_config::backend_of;
+use startup::WaitFor;
 
 /// Nodes and settings for a [`Locks`]. [`build`](LocksBuilder::build) checks them all, and
 /// connects.

@@ -1,17 +1,15 @@
 //! Validates the settings of a builder, connects to its nodes and starts the `Locks`.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 
 use super::max_ttl::warn_of_long_quarantine;
-use super::user_node::UserNode;
-use super::{BuildError, LocksBuilder, Source, unguardable};
+use super::startup::Started;
+use super::{BuildError, LocksBuilder, WaitFor};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
-use crate::backend::common::failure::lack_of_descriptors;
 use crate::engine::fleet::LongDelay;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
@@ -21,19 +19,10 @@ use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
 use crate::env::{Env, Supervisor};
 use crate::id::Ttl;
-use crate::node::{EnsembleNode, Identity, Node, NodeError};
+use crate::node::{Identity, Node, NodeError};
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, log};
-
-/// The nodes that startup waits for.
-#[derive(Clone, Copy)]
-pub(super) enum WaitFor {
-    /// Every node, until it has replied or failed once.
-    All,
-    /// A quorum, and nodes that reply soon after it.
-    Quorum,
-}
 
 /// # Connecting
 impl LocksBuilder {
@@ -139,22 +128,8 @@ impl LocksBuilder {
 
             let supervisor = Supervisor::new(self.environment()?);
             let env: Arc<dyn Env> = supervisor.clone();
-            let mut ensembles = Vec::new();
-            let nodes = self.start_nodes_into(&env, &settings, &mut ensembles)?;
-            refuse_duplicates(&nodes)?;
-
-            let sent = env.now();
-            let (replies, statuses) = match wanted {
-                WaitFor::All => (start::probe_all(&nodes).await, None),
-                WaitFor::Quorum => {
-                    // A read-only client usually queries at once, so it gives slow nodes as much
-                    // time to connect as a client that needs a quorum.
-                    let needs_no_quorum = self.start_without_quorum && !settings.is_read_only;
-                    let (replies, statuses) =
-                        start::probe_quorum(&*env, &nodes, quorum, needs_no_quorum).await;
-                    (replies, Some(statuses))
-                }
-            };
+            let Started { nodes, ensembles, sent, replies, statuses } =
+                self.start_and_probe(&env, &settings, wanted).await?;
 
             // One server under two addresses would have two votes.
             if let Some([first, second]) = start::same_server(&nodes, &replies) {
@@ -276,57 +251,6 @@ impl LocksBuilder {
         Ok(settings)
     }
 
-    /// Creates the nodes, which begin to connect. It does not wait for them.
-    pub(super) fn start_nodes(
-        &self,
-        env: &Arc<dyn Env>,
-        settings: &Settings,
-    ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
-        self.start_nodes_into(env, settings, &mut Vec::new())
-    }
-
-    /// Like [`start_nodes`](Self::start_nodes), but also adds the etcd and ZooKeeper nodes to
-    /// `ensembles`.
-    fn start_nodes_into(
-        &self,
-        env: &Arc<dyn Env>,
-        settings: &Settings,
-        ensembles: &mut Vec<Arc<dyn EnsembleNode>>,
-    ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
-        let scheme = self.likely_scheme();
-        #[cfg(feature = "redis")]
-        self.refuse_omitted_database()?;
-
-        let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
-        for (index, source) in self.nodes.iter().enumerate() {
-            let mut config = match source {
-                Source::Ready(node) => {
-                    nodes.push(UserNode::wrap(node, env));
-                    continue;
-                }
-                Source::Url(url) => self.config_of_url(url).map_err(|error| error.at_node(index))?,
-                Source::Config(config) => {
-                    self.refuse_other_prefix(config)?;
-                    self.with_access(config.clone())
-                }
-            };
-            config.refuse_damaged_location()?;
-            self.refuse_missing_tls(&mut config)?;
-
-            let node =
-                config.with_likely_scheme(scheme).start(index, env, settings, self.protections, ensembles);
-            nodes.push(node.map_err(reclassify_shortage)?);
-        }
-
-        for node in &nodes {
-            unguardable::refuse(&**node, settings)?;
-        }
-
-        self.warn_of_ignored_settings();
-        self.log_warnings();
-        Ok(nodes)
-    }
-
     /// Decides whether startup can continue without the nodes whose probes failed.
     fn validate_probes(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
         let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
@@ -363,31 +287,9 @@ fn probed_servers(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError
         .collect()
 }
 
-/// Reclassifies an error that was caused by running out of file descriptors, as can happen when
-/// opening a TLS file. That is not a configuration error.
-fn reclassify_shortage(error: BuildError) -> BuildError {
-    match lack_of_descriptors(&error.to_string()) {
-        Some(shortage) => BuildError::Threads(Arc::new(shortage)),
-        None => error,
-    }
-}
-
 fn at_least_a_millisecond(key: &'static str, value: Option<Duration>) -> Result<(), BuildError> {
     match value {
         Some(value) if value < Duration::from_millis(1) => Err(BuildError::TooShort { key, value }),
         _ => Ok(()),
     }
-}
-
-/// Fails if an address is given twice, because its server would have two votes.
-pub(super) fn refuse_duplicates(nodes: &[Arc<dyn Node>]) -> Result<(), BuildError> {
-    let mut known = HashSet::new();
-    for node in nodes {
-        let is_new = known.insert(node.address());
-        if !is_new {
-            return Err(BuildError::DuplicateNode { address: node.address().to_owned() });
-        }
-    }
-
-    Ok(())
 }

@@ -8,11 +8,12 @@ use futures::StreamExt as _;
 use futures::future::join;
 
 use super::examined_once::ExaminedOnce;
-use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
+use super::startup::Started;
+use super::{BuildError, LocksBuilder, Source, WaitFor};
 use crate::api::inspector::Inspector;
+use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
 use crate::engine::fleet::voting::restart_guard::RestartGuardState;
-use crate::engine::fleet::{Driver, start};
 use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::query::inspect::{self, FleetView, LockView, NodeState};
 use crate::engine::settings::Settings;
@@ -94,13 +95,9 @@ impl LocksBuilder {
         // This fails if there are no nodes, or too many.
         Quorum::majority(self.nodes.len())?;
 
-        let nodes = self.start_nodes(&self.environment()?, &settings)?;
-        refuse_duplicates(&nodes)?;
-
         // Ignore the replies. The probes only ensure that each node has tried to connect, so that
         // its state is known.
-        start::probe_all(&nodes).await;
-        Ok(nodes)
+        Ok(self.start_and_probe(&self.environment()?, &settings, WaitFor::All).await?.nodes)
     }
 
     /// Checks nodes from [`look`](LocksBuilder::look) as
@@ -154,10 +151,9 @@ impl LocksBuilder {
         let settings = self.read_only_settings()?;
         let quorum = self.quorum_of(self.nodes.len())?;
         let env = self.environment()?;
-        let nodes = self.start_nodes(&env, &settings)?;
-        refuse_duplicates(&nodes)?;
+        let Started { nodes, replies: identities, .. } =
+            self.start_and_probe(&env, &settings, WaitFor::All).await?;
 
-        let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
         let restart_guard = self.restart_guard_state(quorum, &settings, &env, &nodes, &identities);
         let driver = self.driver(env, nodes, quorum, &settings, restart_guard);

@@ -186,6 +186,19 @@ impl NodeConfig {
         }
     }
 
+    /// Whether this kind of node has no marker, so that each client times its quarantine.
+    pub(super) fn times_its_quarantine(&self) -> bool {
+        match self {
+            #[cfg(feature = "etcd")]
+            Self::Etcd(_) => true,
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(_) => true,
+            #[cfg(feature = "file")]
+            Self::File(_) => true,
+            _ => false,
+        }
+    }
+
     pub(super) fn is_socket(&self) -> bool {
         match self {
             #[cfg(feature = "redis")]
@@ -293,8 +306,8 @@ impl NodeConfig {
         }
     }
 
-    /// Starts the node, which begins to connect. `index` is the node's position in the list, and is
-    /// used to name a memory node.
+    /// Starts the node. A Redis node connects only when it is probed. `index` is the node's
+    /// position in the list, and is used to name a memory node.
     #[allow(
         unused_variables,
         unreachable_code,
@@ -385,7 +398,8 @@ fn session_ttl(settings: &Settings) -> std::time::Duration {
     const MAX_WITH_DELAY: std::time::Duration = std::time::Duration::from_secs(24 * 86_400);
 
     let with_delay = settings.ttl.get().saturating_add(settings.takeover_delay);
-    settings.max_ttl.get().max(with_delay.min(MAX_WITH_DELAY))
+    let (max_validity, _) = settings.split_ttl(settings.max_ttl);
+    max_validity.get().max(with_delay.min(MAX_WITH_DELAY))
 }
 
 /// Applies the topology and restart guard settings of this `Locks`. A Cluster has no restart guard.

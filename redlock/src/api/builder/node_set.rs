@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use super::{BuildError, LocksBuilder, NodeConfig, Source, refuse_duplicates};
+use super::{BuildError, LocksBuilder, NodeConfig, Source, WaitFor};
 use crate::api::node_set::{NodeChange, NodeSetChange, NodeSetError};
-use crate::engine::fleet::start;
 use crate::engine::node_set::Change;
 use crate::node::Node;
 use crate::protocol::Quorum;
@@ -30,8 +29,7 @@ impl LocksBuilder {
     pub async fn change_nodes(self, change: NodeChange) -> Result<NodeSetChange, NodeSetError> {
         let settings = self.validated_settings()?;
         let env = self.environment()?;
-        let mut nodes = self.start_nodes(&env, &settings)?;
-        refuse_duplicates(&nodes)?;
+        let mut nodes = self.start_and_probe(&env, &settings, WaitFor::All).await?.nodes;
 
         // The change assumes a majority quorum in both the old and the new set.
         if self.quorum.is_some_and(|quorum| !is_majority(quorum, nodes.len())) {
@@ -39,7 +37,6 @@ impl LocksBuilder {
         }
 
         // Other clients may use a larger quorum than this builder. The change would lock them out.
-        start::probe_all(&nodes).await;
         if stores_larger_quorum(&nodes) {
             return Err(NodeSetError::NotMajority);
         }

@@ -1,6 +1,7 @@
 //! A quorum of different stores.
 
 use redlock::testing::servers::RedisFleet;
+use redlock_testkit::servers::{Layout, Options};
 
 use super::*;
 
@@ -30,4 +31,25 @@ fn tokens_rise_with_redis_or_etcd_down() {
     ensemble.member(0).restart().unwrap();
     redis.server(1).kill();
     turn("with etcd again, without another Redis");
+}
+
+#[test]
+fn quarantine_of_etcd_covers_a_max_ttl_that_is_read_from_redis() {
+    let redis = RedisFleet::start(2).unwrap();
+    let etcd = Options { ensemble_size: 1, ..Options::default() }.start(Layout::Etcd).unwrap();
+    let nodes: Vec<_> = redis.urls().into_iter().chain([format!("etcd://{}", etcd.addresses()[0])]).collect();
+    drop(block_on(patient().nodes(&nodes).max_ttl(millis(300_000)).init()).unwrap());
+    etcd.flush().unwrap();
+
+    let locks = block_on(patient().nodes(&nodes).max_ttl_from_nodes().build()).unwrap();
+    let etcd_node = &locks.nodes()[2];
+    block_on(Arc::clone(etcd_node).probe()).unwrap();
+    let remaining = refusal(acquire(etcd_node, "a", 1, 1_000), RefusalReason::Quarantined);
+    assert!(remaining > Some(millis(200_000)), "{remaining:?}");
+
+    // The quarantine of a node that the program has started cannot be prolonged.
+    let started = start(EtcdConfig::new(etcd.addresses()).unwrap());
+    let error =
+        block_on(patient().nodes(redis.urls()).node(started).max_ttl_from_nodes().build()).unwrap_err();
+    assert!(error.to_string().contains("its quarantine lasts only 30 s"), "{error}");
 }

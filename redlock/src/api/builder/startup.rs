@@ -1,0 +1,154 @@
+//! Starts the nodes of a builder, and waits for their first replies.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::user_node::UserNode;
+use super::{BuildError, LocksBuilder, Source, unguardable};
+use crate::backend::common::failure::lack_of_descriptors;
+use crate::engine::fleet::start;
+use crate::engine::settings::Settings;
+use crate::env::Env;
+use crate::id::{Instant, MemoryStatus};
+use crate::node::{EnsembleNode, Identity, Node, NodeError};
+
+/// The nodes that startup waits for.
+#[derive(Clone, Copy)]
+pub(super) enum WaitFor {
+    /// Every node, until it has replied or failed once.
+    All,
+    /// A quorum, and nodes that reply soon after it.
+    Quorum,
+}
+
+/// The nodes of a builder, after their first probes.
+pub(super) struct Started {
+    pub(super) nodes: Vec<Arc<dyn Node>>,
+    /// The etcd and ZooKeeper nodes among them.
+    pub(super) ensembles: Vec<Arc<dyn EnsembleNode>>,
+    /// When the probes were sent.
+    pub(super) sent: Instant,
+    pub(super) replies: Vec<Result<Identity, NodeError>>,
+    /// The status of each node when it replied. Only set for [`WaitFor::Quorum`].
+    pub(super) statuses: Option<Vec<MemoryStatus>>,
+}
+
+impl LocksBuilder {
+    /// Starts the nodes, and probes them.
+    pub(super) fn start_and_probe<'a>(
+        &'a self,
+        env: &'a Arc<dyn Env>,
+        settings: &'a Settings,
+        wanted: WaitFor,
+    ) -> BoxFuture<'a, Result<Started, BuildError>> {
+        Box::pin(async move {
+            let mut started = self.start_nodes(env, settings)?;
+            self.warn_of_ignored_settings();
+            self.log_warnings();
+            self.probe(&mut started, &**env, settings, wanted).await?;
+
+            // A node without a marker must not end its quarantine while other clients still rely on
+            // the locks that it has lost. So it needs the `maxExpiration` that the markers store.
+            let Some(settings) = with_longer_max_ttl(settings, &started.nodes) else { return Ok(started) };
+            if settings.restart_guard && self.node_configs().any(|node| node.times_its_quarantine()) {
+                started = self.start_nodes(env, &settings)?;
+                self.probe(&mut started, &**env, &settings, wanted).await?;
+            }
+
+            for node in &started.nodes {
+                unguardable::refuse(&**node, &settings)?;
+            }
+            Ok(started)
+        })
+    }
+
+    /// Creates the nodes, and does not wait for them.
+    fn start_nodes(&self, env: &Arc<dyn Env>, settings: &Settings) -> Result<Started, BuildError> {
+        let scheme = self.likely_scheme();
+        #[cfg(feature = "redis")]
+        self.refuse_omitted_database()?;
+
+        let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
+        let mut ensembles = Vec::new();
+        for (index, source) in self.nodes.iter().enumerate() {
+            let mut config = match source {
+                Source::Ready(node) => {
+                    nodes.push(UserNode::wrap(node, env));
+                    continue;
+                }
+                Source::Url(url) => self.config_of_url(url).map_err(|error| error.at_node(index))?,
+                Source::Config(config) => {
+                    self.refuse_other_prefix(config)?;
+                    self.with_access(config.clone())
+                }
+            };
+            config.refuse_damaged_location()?;
+            self.refuse_missing_tls(&mut config)?;
+
+            let config = config.with_likely_scheme(scheme);
+            let node = config.start(index, env, settings, self.protections, &mut ensembles);
+            nodes.push(node.map_err(reclassify_shortage)?);
+        }
+
+        for node in &nodes {
+            unguardable::refuse(&**node, settings)?;
+        }
+        Ok(Started { nodes, ensembles, sent: env.now(), replies: Vec::new(), statuses: None })
+    }
+
+    /// Probes the nodes, and records their replies.
+    async fn probe(
+        &self,
+        started: &mut Started,
+        env: &dyn Env,
+        settings: &Settings,
+        wanted: WaitFor,
+    ) -> Result<(), BuildError> {
+        refuse_duplicates(&started.nodes)?;
+        if matches!(wanted, WaitFor::All) {
+            started.replies = start::probe_all(&started.nodes).await;
+            return Ok(());
+        }
+        let quorum = self.quorum_of(started.nodes.len())?;
+
+        // A read-only client usually queries at once, so it gives slow nodes as much time to
+        // connect as a client that needs a quorum.
+        let needs_no_quorum = self.start_without_quorum && !settings.is_read_only;
+        let (replies, statuses) = start::probe_quorum(env, &started.nodes, quorum, needs_no_quorum).await;
+        started.replies = replies;
+        started.statuses = Some(statuses);
+        Ok(())
+    }
+}
+
+/// The settings with the `maxExpiration` of the markers, if they ask for that one and it is longer.
+fn with_longer_max_ttl(settings: &Settings, nodes: &[Arc<dyn Node>]) -> Option<Settings> {
+    let statuses: Vec<_> = nodes.iter().map(|node| node.memory_status()).collect();
+    let stored = settings.max_ttl_source.read(&statuses)?;
+
+    (stored > settings.max_ttl).then(|| settings.clone().with_max_ttl(stored))
+}
+
+/// Reclassifies an error that was caused by running out of file descriptors, as can happen when
+/// opening a TLS file. That is not a configuration error.
+fn reclassify_shortage(error: BuildError) -> BuildError {
+    match lack_of_descriptors(&error.to_string()) {
+        Some(shortage) => BuildError::Threads(Arc::new(shortage)),
+        None => error,
+    }
+}
+
+/// Fails if an address is given twice, because its server would have two votes.
+fn refuse_duplicates(nodes: &[Arc<dyn Node>]) -> Result<(), BuildError> {
+    let mut known = HashSet::new();
+    for node in nodes {
+        let is_new = known.insert(node.address());
+        if !is_new {
+            return Err(BuildError::DuplicateNode { address: node.address().to_owned() });
+        }
+    }
+
+    Ok(())
+}
