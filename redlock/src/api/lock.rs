@@ -284,7 +284,8 @@ impl Lock {
     ///
     /// * [`run`](Lock::run) cancels it because the lock is lost, or is about to be. That includes
     ///   any guard or `run` with a delay that is dropped along with it.
-    /// * It ends within the [stop margin](Lock::stop_margin) because renewals are late.
+    /// * It ends within the [stop margin](Lock::stop_margin) because renewals are late, or because
+    ///   a [`shutdown`](crate::Locks::shutdown) has run out of time and stopped them.
     /// * It ends, for whatever reason, while the lock's latest renewal has failed. A failed
     ///   minority of the nodes does not count, and neither does a failure before a successful
     ///   renewal. A failed [`extend`](Held::extend) or [`describe`](Held::describe) does count,

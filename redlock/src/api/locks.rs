@@ -201,7 +201,8 @@ impl Locks {
     /// Returns as soon as no further reply could change [`LockView::holder`] or
     /// [`LockView::is_free`], at the latest after [`LocksBuilder::node_timeout`]. To wait for all
     /// nodes, use [`LocksBuilder::view`]. If many calls are made at once, the query may first have
-    /// to wait for its turn.
+    /// to wait for its turn. A new client also waits up to a node timeout for nodes that are still
+    /// connecting, if the others leave the result in doubt.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -345,8 +346,8 @@ impl Locks {
     /// default. It returns sooner if the lock expires first.
     ///
     /// Redis and memcached with the restart guard store `max_ttl`. **On other stores, give this
-    /// client the holder's `max_ttl`,** or a TTL that is as long as the holder's. With a smaller
-    /// one, the lock can be freed while that holder still considers it valid.
+    /// client the holder's `max_ttl`,** which a long step can use in full. With a smaller one, the
+    /// lock can be freed while that holder still considers it valid.
     ///
     /// # Special cases
     /// | case | result |

@@ -69,6 +69,7 @@ impl Lease {
         let terms = Terms {
             ttl,
             max_validity: ttl,
+            max_ttl: ttl,
             stop_margin: ttl.get() / 4,
             node_timeout,
             takeover_delay: Duration::ZERO,

@@ -151,6 +151,7 @@ impl Lock {
         let terms = Terms {
             ttl,
             max_validity: settings.split_ttl(settings.max_ttl).0,
+            max_ttl: settings.max_ttl,
             stop_margin: self
                 .stop_margin
                 .map_or(ttl.get() / 4, |wanted| fit_stop_margin(client, wanted, ttl)),

@@ -56,6 +56,8 @@ pub(crate) struct Terms {
     pub(crate) ttl: Ttl,
     /// The longest validity that a long step may gain. The restart guard protects no more.
     pub(crate) max_validity: Ttl,
+    /// `maxExpiration`. It exceeds `max_validity` if it was only read from the nodes.
+    pub(crate) max_ttl: Ttl,
     /// The part of the validity that is kept free of work, for requests that are in flight.
     pub(crate) stop_margin: Duration,
     pub(crate) node_timeout: Duration,

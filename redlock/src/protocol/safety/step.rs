@@ -19,8 +19,9 @@ use crate::protocol::{DriftFactor, LostReason};
 /// Why a [step](crate::Held::step) must not start.
 ///
 /// Only [`Expiring`](StepError::Expiring) can clear. A loop that retries it after a pause always
-/// ends, because the lock is either renewed or lost. The exception is a step of nearly half the TTL with a
-/// [drift factor](crate::LocksBuilder::drift_factor) near its maximum, which no renewal covers.
+/// ends, because the lock is either renewed or lost. There are two exceptions, which no renewal
+/// covers: a step of nearly half the TTL with a [drift factor](crate::LocksBuilder::drift_factor)
+/// near its maximum, and a long step on nodes that take more than a quarter of the TTL to reply.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StepError {

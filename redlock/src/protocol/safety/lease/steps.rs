@@ -210,8 +210,8 @@ impl LeaseMachine {
 
     /// Whether the keys can outlast the longest TTL, or a long step has prolonged them.
     fn has_long_keys(&self) -> bool {
-        let with_delay = self.terms.ttl.get().saturating_add(self.terms.takeover_delay);
-        self.covered_until.is_some() || with_delay > self.terms.max_validity.get()
+        let with_delay = self.terms.ttl.get().saturating_add(self.terms.extra_time());
+        self.covered_until.is_some() || with_delay > self.terms.max_ttl.get()
     }
 
     /// Ends the hold but not the lease, if its keys must be released later and not now. Otherwise

@@ -16,6 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const PLAIN: Terms = Terms {
     ttl: Ttl::from_const(Duration::from_secs(10)),
     max_validity: Ttl::from_const(Duration::from_secs(30)),
+    max_ttl: Ttl::from_const(Duration::from_secs(30)),
     stop_margin: Duration::from_millis(2_500),
     node_timeout: SECOND,
     takeover_delay: Duration::ZERO,

@@ -108,6 +108,12 @@ fn long_keys_are_released_after_the_minimum_hold_time() {
     assert_eq!(end(in_long_step(kept)), Outcome::Delayed(at(3_000)));
     assert_eq!(end(delivered(Terms { takeover_delay: 21 * SECOND, ..kept })), Outcome::Delayed(at(3_000)));
     assert_eq!(end(delivered(Terms { takeover_delay: 20 * SECOND, ..kept })), Outcome::Refused);
+
+    // This `maxExpiration` was read from the nodes, so it does not raise the validity.
+    let kept = Terms { max_ttl: Ttl::from_const(Duration::from_secs(60)), ..kept };
+    assert_eq!(end(delivered(Terms { takeover_delay: 50 * SECOND, ..kept })), Outcome::Refused);
+    let with_surplus = Terms { takeover_delay: 50 * SECOND, surplus: SECOND, ..kept };
+    assert_eq!(end(delivered(with_surplus)), Outcome::Delayed(at(3_000)));
 }
 
 #[test]
