@@ -102,6 +102,9 @@ pub(super) async fn until_contradicted(
         if comparison.strays().iter().any(|(_, master)| master == current) {
             return Failure::new(NodeErrorKind::Unreachable, "most sentinels monitor another master");
         }
+        if let Some(claim) = comparison.claims.iter().flatten().find(|claim| claim.master == *current) {
+            state.failover.succession().evidence.record_aliases(current, comparison.aliases_of(claim));
+        }
         if replies.named_by_majority().is_none()
             && let Some(conflict) = comparison.conflict(sentinels)
         {

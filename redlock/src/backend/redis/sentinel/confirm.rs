@@ -235,7 +235,8 @@ pub(super) async fn confirm_as_renewal(
     session: &Session,
     ttl: Ttl,
 ) -> Result<(), Failure> {
-    confirm(state, session, Write::Renewal, ttl.get()).await
+    let proof = NeededProof::of(state, session, ttl.get(), Duration::ZERO);
+    confirm(state, session, Write::Renewal, ttl.get(), proof).await
 }
 
 /// Confirms the releases and period records sent so far. Fails if a promoted replica may have
@@ -243,17 +244,23 @@ pub(super) async fn confirm_as_renewal(
 pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Failure> {
     // The time to wait for a stopped replica is a fraction of the TTL, so a TTL of zero skips that
     // wait.
-    confirm(state, session, Write::Release, Duration::ZERO).await
+    confirm(state, session, Write::Release, Duration::ZERO, None).await
 }
 
-async fn confirm(state: &NodeState, session: &Session, write: Write, ttl: Duration) -> Result<(), Failure> {
+async fn confirm(
+    state: &NodeState,
+    session: &Session,
+    write: Write,
+    ttl: Duration,
+    proof: Option<NeededProof>,
+) -> Result<(), Failure> {
     let (sender, receiver) = oneshot::channel();
     let grant = HeldGrant {
         connection: Arc::clone(&session.connection),
         ttl,
         write,
         timeout: Duration::ZERO,
-        proof: None,
+        proof,
         callback: Box::new(|result| drop(sender.send(result))),
     };
 

@@ -104,6 +104,11 @@ impl MonitoredReplica {
     }
 }
 
+/// The number of replicas that a sentinel knows, from its description of their master.
+pub(super) fn count_of_replicas(description: &Resp3Frame) -> Option<usize> {
+    value_of(&reply::texts(description)?, "num-slaves")?.parse().ok()
+}
+
 /// Looks up `name` in a sentinel's flat list of alternating names and values.
 pub(super) fn value_of<'a>(fields: &[&'a str], name: &str) -> Option<&'a str> {
     fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1])

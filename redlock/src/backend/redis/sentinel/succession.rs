@@ -59,7 +59,9 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
 /// The error for a grant or renewal whose proof has not arrived.
 pub(super) fn refusal() -> Failure {
     let detail = "this master may have been replaced: not every replica is known to receive its writes, and fewer than \
-         half of the listed sentinels have confirmed it in time; bring back the sentinels, or all replicas";
+         half of the listed sentinels have confirmed it in time; bring back the sentinels, or all replicas (which \
+         needs replica-announced yes). If they \
+         are only distant, raise nodeTimeout, or keep the TTL 15 s below maxExpiration";
     Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
 }
 
@@ -78,7 +80,7 @@ pub(super) async fn ask_on_demand(
             continue;
         }
 
-        let wait = Wait::ForMajority(Some(query_timeout(state)));
+        let wait = Wait::ForProof(needed, query_timeout(state));
         match query_all(state, master_name, sentinels, false, wait).await.named_by_majority() {
             Some(master) if master == *current => {}
             Some(successor) => return successor,
@@ -110,7 +112,7 @@ async fn look_up(state: &NodeState, name: &Endpoint) {
 }
 
 /// Whether neither a lock nor a marker is waiting for the sentinels.
-fn has_enough_evidence(state: &NodeState, needed: Instant) -> bool {
+pub(super) fn has_enough_evidence(state: &NodeState, needed: Instant) -> bool {
     let is_proven = state.failover.succession().evidence.proves(needed, &state.protections);
     is_proven && !lacks_marker(state)
 }

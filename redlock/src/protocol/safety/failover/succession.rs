@@ -136,6 +136,21 @@ impl<A: Clone + PartialEq> Succession<A> {
         self.prove_by_sentinels();
     }
 
+    /// Records further addresses under which sentinels name the process of the master at `address`.
+    pub(crate) fn record_aliases(&mut self, address: &A, aliases: Vec<A>) {
+        let Some(master) = self.master.as_mut().filter(|master| master.addresses.contains(address)) else {
+            return;
+        };
+        for alias in aliases {
+            if !master.addresses.contains(&alias) {
+                master.addresses.push(alias);
+            }
+        }
+
+        self.adopt_lists();
+        self.prove_by_sentinels();
+    }
+
     /// Records the addresses that a replica's host name resolves to.
     pub(crate) fn record_lookup(&mut self, name: &A, resolved: Vec<A>) {
         let mut replicas = self.master.iter_mut().flat_map(|master| &mut master.replicas);

@@ -72,6 +72,56 @@ fn sentinels_are_enough_while_a_replica_is_dead() {
 }
 
 #[test]
+fn sentinel_that_names_the_master_by_another_address_counts() {
+    let group = slow_sentinels();
+    let odd = group.sentinel(2);
+    let port = group.server(0).port().to_string();
+    for setting in ["resolve-hostnames", "announce-hostnames"] {
+        odd.command(&["SENTINEL", "CONFIG", "SET", setting, "yes"]).unwrap();
+    }
+    odd.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
+    odd.command(&["SENTINEL", "MONITOR", "mymaster", "localhost", &port, "2"]).unwrap();
+
+    let locks = guarded(by_sentinels(&group));
+    kill_replicas(&group, 1);
+    kill_sentinels(&group, 1);
+    assert_grants_and_renews(&locks);
+}
+
+#[test]
+fn half_of_the_sentinels_need_not_wait_for_the_others() {
+    let group = slow_sentinels();
+    let two = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, &group.sentinel_addresses()[..2]).unwrap();
+    let locks = guarded(two);
+    kill_replicas(&group, 1);
+    group.sentinel(1).pause().unwrap();
+
+    for number in 0..5 {
+        drop(block_on(locks.lock(number.to_string()).try_acquire()).unwrap().unwrap());
+    }
+}
+
+#[test]
+fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
+    let group = slow_sentinels();
+    group.server(1).command(&["CONFIG", "SET", "replica-announced", "no"]).unwrap();
+    eventually("the sentinels hide the replica", || {
+        (0..3).all(|index| {
+            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
+            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == 1)
+        })
+    });
+    kill_replicas(&group, 1);
+
+    let locks = guarded(by_sentinels(&group));
+    assert_grants_and_renews(&locks);
+
+    kill_sentinels(&group, 2);
+    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+    assert!(error.to_string().contains("may have been replaced"), "{error}");
+}
+
+#[test]
 fn master_without_replicas_needs_no_sentinel() {
     let group = slow_sentinels();
     let master = RedisServer::start().unwrap();
@@ -110,6 +160,10 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
     assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
     assert!(error.to_string().contains("may have been replaced"), "{error}");
     assert!(block_on(held.extend()).is_err());
+
+    let doctor = patient().redis(by_sentinels(&group)).ttl(LONG).max_ttl(LONG);
+    let report = block_on(doctor.preflight(&block_on(doctor.look()).unwrap())).unwrap().to_string();
+    assert!(report.contains("may have been replaced"), "{report}");
 
     group.sentinel(0).restart().unwrap();
     assert_grants_and_renews(&locks);

@@ -45,6 +45,20 @@ fn replicas_prove_only_what_they_have_acknowledged_beyond() {
 }
 
 #[test]
+fn sentinel_that_uses_an_alias_counts_once_that_is_known() {
+    const ALIAS: u8 = 110;
+    let mut client = connected(3, &REPLICAS);
+    client.record_naming(&0, &OLD, None, at(10));
+    client.record_naming(&1, &ALIAS, None, at(10));
+
+    client.record_aliases(&REPLICAS[0], vec![ALIAS]);
+    assert!(!proves(&client, 10));
+
+    client.record_aliases(&OLD, vec![OLD, ALIAS]);
+    assert!(proves(&client, 10));
+}
+
+#[test]
 fn master_without_replicas_needs_no_sentinel() {
     let mut client = connected(3, &[]);
     client.record_listing(&listing(10, &[]), 0);
