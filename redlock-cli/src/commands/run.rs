@@ -71,7 +71,7 @@ Examples:
   redlock run -n --local cleanup -- find /tmp/scratch -delete
   redlock run -w 30 -E 0 report -c 'make report > report.txt'
   redlock run --at-least 30s nightly -- /usr/local/bin/send-report
-  redlock run --once-per 20h --retry-failed -E 0 nightly -- /usr/local/bin/send-report
+  redlock run --once-per 20h --retry-failed -w 2m -E 0 nightly -- /usr/local/bin/send-report
   redlock run --max-time 1h --stop-timeout 30s backup -- /usr/bin/backup --all
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --account importer-$REDLOCK_SLOT orders.csv'

@@ -170,7 +170,8 @@ async fn await_long_locks(client: &Locks, started: Instant, limit: Duration) -> 
             Ok(None) => return Ok(()),
             Ok(Some((name, time))) => format!(
                 "only some nodes have the lock {}, so another restart within {} could free it early or block \
-                 it (`redlock revoke --force` removes it, but also stops whoever holds the lock now)",
+                 it (`redlock revoke --force` removes it, but also stops whoever holds the lock now; if a node's \
+                 clock was set back, empty that node instead)",
                 readable_name(&name),
                 readable(time)
             ),

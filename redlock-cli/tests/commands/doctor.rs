@@ -63,6 +63,11 @@ fn healthy_new_servers_pass_without_writes() {
 }
 
 #[test]
+fn trial_on_new_servers_advises_to_wait() {
+    Fleet::new(3).examine(&["--try"]).prints("the nodes are new: run `redlock wait` first");
+}
+
+#[test]
 fn busy_fleet_passes_and_keeps_its_locks() {
     let fleet = Fleet::admitted(3);
     let locks = fleet.client().build_blocking().unwrap();

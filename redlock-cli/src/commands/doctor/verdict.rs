@@ -30,6 +30,7 @@ impl Verdict {
     /// lesser findings.
     fn most_urgent(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> Self {
         const NOT_FIT: &str = "Not fit for locks: see the errors.";
+        const UNCONFIRMED_GRANTS: &str = "unconfirmed-grants";
 
         let worst = report.worst();
         if worst == Severity::Error && (readiness.start_error.is_some() || readiness.is_new()) {
@@ -45,7 +46,16 @@ impl Verdict {
             return Self::broken("A directory is full, so locks can fail: see the warnings.");
         }
 
+        if report.findings().iter().any(|finding| finding.code() == UNCONFIRMED_GRANTS) {
+            return Self::broken("The master grants no lock now: see the warnings.");
+        }
+
         if attempt.and_then(Attempt::error).is_some() {
+            if readiness.is_new() {
+                return Self::broken(
+                    "The trial lock has failed, and the nodes are new: run `redlock wait` first.",
+                );
+            }
             return Self::broken("The nodes look ready, but the trial lock has failed.");
         }
 

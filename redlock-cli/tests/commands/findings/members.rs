@@ -109,6 +109,24 @@ fn replica_behind_sentinels() {
 }
 
 #[test]
+#[ignore = "second tier: waits for a proof that never comes"]
+fn master_that_nobody_confirms_does_not_pass_as_working() {
+    let sandbox = Sandbox::new();
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let mut doctor = behind(&sandbox, &group);
+    finish(redlock(["init", "--yes", "--config"]).arg(sandbox.path("lock.toml"))).exits(0);
+
+    group.sentinel(0).kill();
+    group.sentinel(1).kill();
+    group.server(1).kill();
+
+    assert_eq!(finish(&mut doctor).json()["ok"], false);
+    finish(redlock(["doctor", "--config"]).arg(sandbox.path("lock.toml")))
+        .prints("[unconfirmed-grants]")
+        .prints("The master grants no lock now");
+}
+
+#[test]
 #[cfg(feature = "memcached")]
 fn server_of_a_sharded_memcached() {
     let servers = [(); 3].map(|()| redlock::testing::servers::MemcachedServer::start().unwrap());
