@@ -77,13 +77,25 @@ fn passes_no_waiter(scene: &Scene, hold: &Hold) -> Verdict {
             Ordering::Greater => scene.leases[&hold.owner].sent,
         };
 
-        let came_first = call.began + 3 * MAX_ROUND_TRIP < latest;
+        let came_first = first_round(scene, call).is_some_and(|sent| sent + 3 * MAX_ROUND_TRIP < latest);
         forbid(came_first && is_queued_rival(scene, number, target), || {
             format!("call {} got {:?} before call {number}", hold.call, hold.name)
         })?;
     }
 
     Ok(())
+}
+
+/// When a call could first take a place in the wait queue. A client that limits its rounds can hold
+/// it back behind other calls.
+fn first_round(scene: &Scene, call: &Call) -> Option<Instant> {
+    if scene.setting.clients[call.client].max_rounds.is_none() {
+        return Some(call.began);
+    }
+
+    let leases =
+        scene.leases.values().filter(|lease| lease.process == call.process && call.wants(&lease.name));
+    leases.map(|lease| lease.sent).filter(|&sent| sent >= call.began).min()
 }
 
 /// Whether the call must have a place in the wait queue that a caller for `target` has to respect.

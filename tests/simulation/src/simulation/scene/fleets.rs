@@ -71,16 +71,18 @@ impl Scene {
         self.marker(node).and_then(|marker| marker.floor.map(|_| marker.node_set.fleet))
     }
 
-    /// Whether a client reaches admitted nodes of two fleets, and the hidden nodes could give each
-    /// of them a quorum. Any step of that client could take a vote from the quorum of others.
+    /// Whether a client reaches nodes of two fleets that have admitted nodes, and the hidden nodes
+    /// could give each of them a quorum. Any step of that client could take a vote from the quorum
+    /// of others.
     pub(crate) fn has_undecidable_view(&self, client: usize) -> bool {
         let reached = || self.nodes().filter(|node| !self.faulty[client].contains(node));
         let may_serve = |&fleet: &u64| {
             let others = reached().filter(|&node| self.fleet_of(node) != Some(fleet));
             self.nodes().len() - others.count() >= self.sets.latest().quorum()
         };
+        let has_voter = |&fleet: &u64| self.nodes().any(|node| self.voting_fleet(node) == Some(fleet));
         let fleets: BTreeSet<_> =
-            reached().filter_map(|node| self.voting_fleet(node)).filter(may_serve).collect();
+            reached().filter_map(|node| self.fleet_of(node)).filter(has_voter).filter(may_serve).collect();
         self.setting.suffers(Trouble::Forget) && fleets.len() > 1
     }
 
