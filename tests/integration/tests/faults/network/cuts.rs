@@ -65,6 +65,7 @@ fn new_connection_hangs_until_the_cut_is_mended() {
     drop(given_up);
     let mut patient = Raw::connect(proxy);
     patient.send(&["SET", "a", "1"]);
+    eventually("the proxy has accepted both during the cut", || proxy.traffic() == 2);
     patient.stream.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     let silence = patient.stream.peek(&mut [0]).unwrap_err();
     assert!(matches!(silence.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut));
