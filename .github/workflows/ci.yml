@@ -18,7 +18,7 @@ concurrency:
 
 env:
   # A fixed version, so that new lints do not fail unrelated changes.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   # Each row is a job. Together they run the default steps of `.ci/run`.
@@ -59,7 +59,7 @@ jobs:
           - { name: A fresh machine, steps: fresh }
           - { name: Debian 13, steps: debian_13 }
           - { name: Cargo features, steps: features }
-          - { name: Oldest Rust and dependencies, steps: msrv lowest_versions }
+          - { name: Oldest dependencies, steps: lowest_versions }
           - { name: Other platforms, steps: platforms }
           - { name: Released interfaces, steps: semver installed }
           - { name: Packages and archives, steps: outside image dist }

@@ -11,7 +11,7 @@
 #   COPY reports /usr/local/bin/reports
 #   CMD ["elect", "--log", "text", "--ttl", "30s", "--grace", "10s", "--stop-timeout", "8s", "reports", "--", "/usr/local/bin/reports"]
 
-ARG BUILDER=docker.io/library/rust:1.88-slim-bookworm
+ARG BUILDER=docker.io/library/rust:1.100-slim-bookworm
 # This has glibc, CA certificates and a user `nonroot` (65532), but no shell and no package manager.
 ARG RUNTIME=gcr.io/distroless/cc-debian13:nonroot
 

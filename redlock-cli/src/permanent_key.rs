@@ -1,7 +1,6 @@
 //! Detects a wait for a key that never expires, such as one that a crashed client of another
 //! library has left.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use redlock::{LockName, Locks};
@@ -15,7 +14,7 @@ const FIRST_PAUSE: Duration = Duration::from_secs(5);
 const LATER_PAUSE: Duration = Duration::from_secs(300);
 
 /// Warns once each time that such a key has appeared. Sends no request unless `is_waiting`.
-pub(crate) async fn report(locks: &Locks, name: &LockName, is_waiting: impl Fn() -> bool) -> Infallible {
+pub(crate) async fn report(locks: &Locks, name: &LockName, is_waiting: impl Fn() -> bool) -> ! {
     sleep(FIRST_PAUSE).await;
 
     let mut was_blocked = false;

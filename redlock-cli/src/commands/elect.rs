@@ -205,9 +205,9 @@ impl Args {
         let result = tokio::select! {
             biased;
             result = self.campaign(&locks, &election, &reporter, margins, front) => result,
-            never = explain::report_outages(&locks, &election) => match never {},
-            never = explain::report_leaders(&election), if self.verbose => match never {},
-            never = Box::pin(permanent_key::report(&locks, name, is_standby)) => match never {},
+            never = explain::report_outages(&locks, &election) => never,
+            never = explain::report_leaders(&election), if self.verbose => never,
+            never = Box::pin(permanent_key::report(&locks, name, is_standby)) => never,
         };
 
         reporter.set_unless_stalled(State::Ended);

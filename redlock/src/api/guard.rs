@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, select_all, try_join_all};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::api::cancel::is_cutting_short;
 use crate::api::election::Announcement;
@@ -36,7 +36,7 @@ use crate::telemetry::{LockEvent, events};
 pub struct Held {
     /// Usually a single hold. While [groups change](crate::LockGroups::changing), a lock may have
     /// one in each of two groups, and is held only as long as both last.
-    pub(crate) holds: SmallVec<[Hold; 1]>,
+    pub(crate) holds: SmallVec<Hold, 1>,
     /// The start of the lock's period in each group. `None` or empty if the lock has no period.
     starts: Option<Arc<[Start]>>,
     /// The text that a leader stores with its lock. `None` for other holders.
@@ -120,7 +120,7 @@ impl Held {
     /// Cancel safe and level-triggered: if the state already differs, it completes immediately.
     pub async fn state_changed_from(&self, state: LockState) -> LockState {
         loop {
-            let states: SmallVec<[LockState; 2]> = self.holds.iter().map(Hold::state).collect();
+            let states: SmallVec<LockState, 2> = self.holds.iter().map(Hold::state).collect();
             let combined = states.iter().copied().fold(LockState::Held, LockState::and);
             if combined != state {
                 return combined;
@@ -370,7 +370,7 @@ impl fmt::Debug for Held {
 pub struct LockGuard {
     held: Held,
     /// The lease of each hold in `held`.
-    leases: SmallVec<[Ownership; 1]>,
+    leases: SmallVec<Ownership, 1>,
 }
 
 /// Whether the guard still owns the lease of one hold.
@@ -427,8 +427,8 @@ impl Ownership {
 impl LockGuard {
     pub(crate) fn new(lease: Box<LeaseGuard>, hold: Hold) -> Self {
         Self {
-            held: Held { holds: smallvec![hold], starts: None, announcement: None },
-            leases: smallvec![Ownership::Owned(lease)],
+            held: Held { holds: SmallVec::inline([hold]), starts: None, announcement: None },
+            leases: SmallVec::inline([Ownership::Owned(lease)]),
         }
     }
 

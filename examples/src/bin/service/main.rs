@@ -60,7 +60,7 @@ async fn main() -> anyhow::Result<()> {
     let server = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop);
     tokio::select! {
         served = server => served?,
-        never = report::every_day(&locks, &accounts) => match never {},
+        never = report::every_day(&locks, &accounts) => never,
     }
 
     // This waits for the steps of callers that have hung up, and sends the releases that are still

@@ -1,6 +1,5 @@
 //! One report a day, which only one instance writes.
 
-use std::convert::Infallible;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redlock::{Held, Locks};
@@ -12,7 +11,7 @@ const LATEST: &str = "report:latest";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Checks every minute whether a report is due.
-pub(crate) async fn every_day(locks: &Locks, accounts: &Accounts) -> Infallible {
+pub(crate) async fn every_day(locks: &Locks, accounts: &Accounts) -> ! {
     loop {
         let today = days_since_epoch();
 

@@ -1,6 +1,5 @@
 //! Explains why a candidate is waiting.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use redlock::node::MemoryStatus;
@@ -14,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Warns once of each outage. Inspects the nodes only after the start, and when too few are known
 /// to be admitted.
-pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infallible {
+pub(super) async fn report_outages(locks: &Locks, election: &Election) -> ! {
     let mut is_start = true;
     loop {
         sleep(POLL_INTERVAL).await;
@@ -37,8 +36,8 @@ pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infall
 }
 
 /// Names the leader whenever another candidate has taken over.
-pub(super) async fn report_leaders(election: &Election) -> Infallible {
-    let Ok(mut observer) = election.observe() else { return std::future::pending().await };
+pub(super) async fn report_leaders(election: &Election) -> ! {
+    let Ok(mut observer) = election.observe() else { std::future::pending().await };
 
     let mut reported = None;
     loop {

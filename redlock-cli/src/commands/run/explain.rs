@@ -36,7 +36,7 @@ impl Args {
             tokio::select! {
                 biased;
                 acquired = &mut acquired => return acquired,
-                never = &mut key_check, if self.waits_forever() && self.slots.is_none() => match never {},
+                never = &mut key_check, if self.waits_forever() && self.slots.is_none() => never,
                 reason = self.next_reason(locks, name, pause), if wants_reason => {
                     log::info(format_args!("waits: {reason}"));
                     wants_reason = self.verbose;

@@ -1,6 +1,5 @@
 //! Campaigns, works and resigns in a loop.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -192,7 +191,7 @@ impl Election {
 }
 
 /// Classifies the work's result for `keep_running`, where no result ends the loop.
-fn always_continue<E: Display>(result: Result<(), E>) -> ControlFlow<Infallible, WorkEnd> {
+fn always_continue<E: Display>(result: Result<(), E>) -> ControlFlow<!, WorkEnd> {
     ControlFlow::Continue(match result {
         Ok(()) => WorkEnd::Done,
         Err(error) => WorkEnd::Failed(format!("{error:#}")),

@@ -147,7 +147,7 @@ impl Monitor {
                     tokio::select! {
                         biased;
                         () = self.fail_when_silent(&socket) => {}
-                        never = self.keep_token_usable() => match never {},
+                        never = self.keep_token_usable() => never,
                     }
                 }
                 std::future::pending().await

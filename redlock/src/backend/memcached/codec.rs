@@ -43,7 +43,7 @@ pub(super) struct Command {
     pub(super) is_echo: bool,
 }
 
-pub(super) type Commands = SmallVec<[Command; 5]>;
+pub(super) type Commands = SmallVec<Command, 5>;
 
 /// A batch of commands that are sent together.
 pub(super) struct Pipeline {

@@ -1,7 +1,6 @@
 //! Keeps a server connected. One task per server connects, watches the connection, and connects
 //! again.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -62,7 +61,7 @@ async fn connect(shard: &Arc<Shard>) -> Failure {
     if shard.config.is_sharded() { failure.about(&shard.server.to_string()) } else { failure }
 }
 
-async fn try_connect(shard: &Arc<Shard>) -> Result<Infallible, Failure> {
+async fn try_connect(shard: &Arc<Shard>) -> Result<!, Failure> {
     let credentials = credentials(shard).await?;
     let mut addresses = shard.dialer.resolve(&shard.server).await?;
     let mut met = None;

@@ -38,7 +38,7 @@ impl Sent {
     }
 }
 
-pub(super) type Requests = SmallVec<[Sent; 1]>;
+pub(super) type Requests = SmallVec<Sent, 1>;
 
 /// The pending requests to one server.
 #[derive(Default)]

@@ -68,7 +68,7 @@ impl<'a> Acquisition<'a> {
                 self.has_met_others = true;
             }
 
-            let never = std::future::pending::<std::convert::Infallible>();
+            let never = std::future::pending::<!>();
             let Err(reason) = interruptible(self.client, self.request.deadline, never).await;
             reason
         })

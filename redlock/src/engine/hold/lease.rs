@@ -81,7 +81,7 @@ pub(crate) struct Lease {
 #[derive(Debug)]
 struct Inner {
     machine: LeaseMachine,
-    subscribers: SmallVec<[Subscriber; 1]>,
+    subscribers: SmallVec<Subscriber, 1>,
     /// The description of the current holder. The next extension sends it.
     info: HolderInfo,
     unsent: Unsent,

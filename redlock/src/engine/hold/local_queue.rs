@@ -137,7 +137,7 @@ pub(crate) struct LocalQueues(Mutex<State>);
 struct State {
     queues: Slab<LocalQueue>,
     /// The queues of each name.
-    by_name: HashMap<LockName, SmallVec<[(QueueKind, usize); 1]>, RandomState>,
+    by_name: HashMap<LockName, SmallVec<(QueueKind, usize), 1>, RandomState>,
     /// Leases by their name on the nodes. A permit has the name of its slot.
     holders: HashMap<LockName, Arc<Lease>, RandomState>,
     /// The id of the next caller. Ids rise in the order of arrival.

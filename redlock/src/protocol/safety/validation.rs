@@ -167,7 +167,7 @@ impl Rejection {
 
 /// The servers that one round or query has counted, each with its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Servers(SmallVec<[(Incarnation, usize); 5]>);
+pub(crate) struct Servers(SmallVec<(Incarnation, usize), 5>);
 
 impl Servers {
     /// Records that `server` has replied as `node`. If the same server has already replied as a

@@ -380,7 +380,7 @@ impl<T> Flow<T> {
         value: impl Fn(&Outbox<T>) -> V,
     ) -> Option<V> {
         let eligible = self.nodes.iter().filter(|node| is_eligible(node));
-        let mut values: SmallVec<[V; 8]> = eligible.map(|node| value(&node.outbox)).collect();
+        let mut values: SmallVec<V, 8> = eligible.map(|node| value(&node.outbox)).collect();
         values.sort_unstable();
 
         let lowest_in_best_quorum = values.len().checked_sub(self.quorum.size())?;

@@ -1,6 +1,5 @@
 //! The calls of the library, on a client that is connected.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -95,6 +94,6 @@ async fn count_queries(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
     bench.row("`look`", async |_| bench.count(locks.look("held-0")).await).await?;
     bench.row("`list`", async |_| bench.count(locks.list()).await).await?;
 
-    let preflight = async |_: &str| bench.count(locks.preflight().map(Ok::<_, Infallible>)).await;
+    let preflight = async |_: &str| bench.count(locks.preflight().map(Ok::<_, !>)).await;
     bench.row("`preflight`, `readiness`", preflight).await
 }

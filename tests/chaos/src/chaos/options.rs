@@ -1,6 +1,5 @@
 //! The options of a run, and their defaults.
 
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -165,7 +164,7 @@ pub struct Options {
 }
 
 /// URLs keep their case, because they may contain passwords.
-fn fleet_name(text: &str) -> Result<String, Infallible> {
+fn fleet_name(text: &str) -> Result<String, !> {
     if !text.contains("://") {
         return Ok(normalise(text));
     }

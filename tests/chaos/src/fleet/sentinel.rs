@@ -201,7 +201,9 @@ fn follows(replica: &RedisServer, master_port: &str) -> bool {
 fn has_no_pending_promotion(sentinel: &RedisServer) -> bool {
     let Ok(reply) = sentinel.command(&["SENTINEL", "MASTER", NAME]) else { return false };
     let fields = reply.texts();
-    let Some(state) = fields.chunks_exact(2).find(|pair| pair[0] == "failover-state") else { return true };
+    let Some(state) = fields.as_chunks::<2>().0.iter().find(|pair| pair[0] == "failover-state") else {
+        return true;
+    };
 
     // The promotion is over in these states.
     matches!(state[1].as_str(), "reconf_slaves" | "update_config")

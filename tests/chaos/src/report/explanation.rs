@@ -1,6 +1,6 @@
 //! The explanation of a violation: its cause, the faults, the blocking keys and the Redis commands.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::remedy;
 use crate::diagnosis::{Explanation, Step};
@@ -12,7 +12,7 @@ const COLOURS: usize = 3;
 const MAX_WORD_CHARS: usize = 40;
 
 /// Renders the parts of a sentence between backticks as code.
-pub(super) fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Html {
     html! {
         @for (index, part) in text.split('`').enumerate() {
             @if index % 2 == 1 { code { (part) } } @else { (part) }
@@ -21,7 +21,7 @@ pub(super) fn sentence(text: &str) -> Markup {
 }
 
 /// The cause and its remedy.
-pub(super) fn cause(explanation: &Explanation) -> Markup {
+pub(super) fn cause(explanation: &Explanation) -> Html {
     html! {
         dl.explanation {
             @if let Some(cause) = &explanation.cause {
@@ -35,7 +35,7 @@ pub(super) fn cause(explanation: &Explanation) -> Markup {
 }
 
 /// The observations behind a cause.
-pub(super) fn evidence(explanation: &Explanation) -> Markup {
+pub(super) fn evidence(explanation: &Explanation) -> Html {
     html! {
         dl.explanation {
             @if !explanation.notes.is_empty() {
@@ -59,7 +59,7 @@ pub(super) fn evidence(explanation: &Explanation) -> Markup {
     }
 }
 
-fn blocking_keys(explanation: &Explanation) -> Markup {
+fn blocking_keys(explanation: &Explanation) -> Html {
     html! {
         @for key in &explanation.blocking_keys {
             div {
@@ -71,7 +71,7 @@ fn blocking_keys(explanation: &Explanation) -> Markup {
     }
 }
 
-fn commands(explanation: &Explanation) -> Markup {
+fn commands(explanation: &Explanation) -> Html {
     html! {
         details.commands {
             summary { "Redis commands and replies" }
@@ -91,7 +91,7 @@ fn commands(explanation: &Explanation) -> Markup {
     }
 }
 
-fn table(steps: &[Step], nodes: usize) -> Markup {
+fn table(steps: &[Step], nodes: usize) -> Html {
     html! {
         table {
             thead {
@@ -107,7 +107,7 @@ fn table(steps: &[Step], nodes: usize) -> Markup {
     }
 }
 
-fn step_row(step: &Step, nodes: usize) -> Markup {
+fn step_row(step: &Step, nodes: usize) -> Html {
     html! {
         tr.evidence[step.is_evidence] {
             td.time { (format!("{:.3}", step.at_seconds)) }
@@ -123,7 +123,7 @@ fn step_row(step: &Step, nodes: usize) -> Markup {
     }
 }
 
-fn command_cell(step: &Step) -> Markup {
+fn command_cell(step: &Step) -> Html {
     html! {
         td.words {
             code title=(step.command.join(" ")) {
@@ -134,7 +134,7 @@ fn command_cell(step: &Step) -> Markup {
     }
 }
 
-fn reply_cell(step: &Step, node: usize) -> Markup {
+fn reply_cell(step: &Step, node: usize) -> Html {
     let Some(reply) = step.replies.iter().find(|reply| reply.node == node) else {
         return html! { td.reply.unasked data-node=(node) { "–" } };
     };

@@ -1,6 +1,6 @@
 //! The layout of the page.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::model::Timeline;
 use super::{summary, tables, timeline, violations};
@@ -10,7 +10,7 @@ use crate::oracle::Verdict;
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
+pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -19,7 +19,7 @@ pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (verdict.outcome().title()) ": redlock-chaos, seed " (timeline.run.seed) }
-                style { (PreEscaped(STYLE)) (PreEscaped(switches(timeline))) }
+                style { (Html::from_already_escaped_const(STYLE)) (Html::from_already_escaped(switches(timeline))) }
             }
 
             body {
@@ -39,7 +39,7 @@ pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
                 }
                 (tables::tables(timeline))
 
-                script { (PreEscaped(SCRIPT)) }
+                script { (Html::from_already_escaped_const(SCRIPT)) }
             }
         }
     }
@@ -53,7 +53,7 @@ fn switches(timeline: &Timeline<'_>) -> String {
 }
 
 /// Patterns and marks that the pictures share.
-fn shapes() -> Markup {
+fn shapes() -> Html {
     html! {
         svg.shapes width="0" height="0" aria-hidden="true" {
             defs {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::explanation::sentence;
 use super::model::Timeline;
@@ -11,7 +11,7 @@ use crate::oracle::{Figures, Outcome, Percentiles, Updates, Verdict};
 use crate::text::{between, count, grouped, readable};
 
 /// The banner with the verdict.
-pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Html {
     let run = timeline.run;
     let faults = total(&verdict.figures.faults);
     let (class, icon) = match verdict.outcome() {
@@ -39,7 +39,7 @@ pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     }
 }
 
-fn disabled_safeguards(names: &[String]) -> Markup {
+fn disabled_safeguards(names: &[String]) -> Html {
     html! {
         p.notice {
             "Disabled safeguard: "
@@ -53,7 +53,7 @@ fn disabled_safeguards(names: &[String]) -> Markup {
 }
 
 /// The observations that are no violations.
-pub(super) fn notices(verdict: &Verdict) -> Markup {
+pub(super) fn notices(verdict: &Verdict) -> Html {
     html! {
         @if let Some(left_out) = verdict.left_out_text() {
             p.notice { "Left out: " (left_out) "." }
@@ -74,7 +74,7 @@ pub(super) fn notices(verdict: &Verdict) -> Markup {
     }
 }
 
-fn late_work_notice(figures: &Figures) -> Markup {
+fn late_work_notice(figures: &Figures) -> Html {
     html! {
         p.notice {
             "Late work overlapped the next holder " (count(figures.late_overlaps, "time", "times"))
@@ -89,7 +89,7 @@ fn late_work_notice(figures: &Figures) -> Markup {
 }
 
 /// The configuration, with the command that repeats the run.
-pub(super) fn run(timeline: &Timeline<'_>) -> Markup {
+pub(super) fn run(timeline: &Timeline<'_>) -> Html {
     let run = timeline.run;
     let faults = if run.faults.is_empty() { "none".to_owned() } else { run.faults.join(", ") };
 
@@ -116,7 +116,7 @@ pub(super) fn run(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-pub(super) fn figures(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
+pub(super) fn figures(timeline: &Timeline<'_>, figures: &Figures) -> Html {
     html! {
         section.card {
             h2 { "Statistics" }
@@ -131,7 +131,7 @@ pub(super) fn figures(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
     }
 }
 
-fn totals(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
+fn totals(timeline: &Timeline<'_>, figures: &Figures) -> Html {
     html! {
         ul.numbers {
             li { b { (grouped(figures.acquired)) } "holds in all" }
@@ -150,7 +150,7 @@ fn totals(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
     }
 }
 
-fn durations(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
+fn durations(timeline: &Timeline<'_>, figures: &Figures) -> Html {
     html! {
         table.figures {
             (percentiles_header())
@@ -169,7 +169,7 @@ fn durations(timeline: &Timeline<'_>, figures: &Figures) -> Markup {
     }
 }
 
-fn updates(figures: &Figures) -> Markup {
+fn updates(figures: &Figures) -> Html {
     html! {
         h3 { "Updates of shared sets (read, sleep, write)" }
         table.figures {
@@ -184,7 +184,7 @@ fn updates(figures: &Figures) -> Markup {
     }
 }
 
-fn updates_row(title: &str, updates: Updates) -> Markup {
+fn updates_row(title: &str, updates: Updates) -> Html {
     html! {
         tr {
             th scope="row" { (title) }
@@ -195,7 +195,7 @@ fn updates_row(title: &str, updates: Updates) -> Markup {
     }
 }
 
-fn faults(figures: &Figures) -> Markup {
+fn faults(figures: &Figures) -> Html {
     html! {
         @if !figures.faults.is_empty() { (bar_chart("Faults, by kind", &figures.faults)) }
 
@@ -215,7 +215,7 @@ fn faults(figures: &Figures) -> Markup {
     }
 }
 
-fn leftover_keys(timeline: &Timeline<'_>) -> Markup {
+fn leftover_keys(timeline: &Timeline<'_>) -> Html {
     html! {
         h3 { "Keys that were left" }
         ul {
@@ -227,7 +227,7 @@ fn leftover_keys(timeline: &Timeline<'_>) -> Markup {
 }
 
 /// The statistics of the election, if there was one.
-pub(super) fn leaders(figures: &Figures) -> Markup {
+pub(super) fn leaders(figures: &Figures) -> Html {
     let Some(terms) = figures.terms else { return html! {} };
     let terms_label = if terms.count == 1 { "term" } else { "terms" };
     let clients_label = if terms.clients == 1 { "client led" } else { "clients led" };
@@ -257,7 +257,7 @@ pub(super) fn leaders(figures: &Figures) -> Markup {
 }
 
 /// The titles of the columns, after an empty cell above the titles of the rows.
-fn header_row(titles: &[&str]) -> Markup {
+fn header_row(titles: &[&str]) -> Html {
     html! {
         tr {
             th {}
@@ -266,11 +266,11 @@ fn header_row(titles: &[&str]) -> Markup {
     }
 }
 
-fn percentiles_header() -> Markup {
+fn percentiles_header() -> Html {
     header_row(&["median", "p90", "p99", "max"])
 }
 
-fn percentiles_row(title: &str, times: Percentiles) -> Markup {
+fn percentiles_row(title: &str, times: Percentiles) -> Html {
     html! {
         tr {
             th scope="row" { (title) }
@@ -279,7 +279,7 @@ fn percentiles_row(title: &str, times: Percentiles) -> Markup {
     }
 }
 
-fn bar_chart(title: &str, counts: &[(String, usize)]) -> Markup {
+fn bar_chart(title: &str, counts: &[(String, usize)]) -> Html {
     let greatest = counts.iter().map(|(_, count)| *count).fold(1, usize::max);
 
     html! {

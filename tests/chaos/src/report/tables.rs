@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::model::{Acquisition, Fault, Outcome, Timeline};
 use crate::text::{between, count, loss_reason};
@@ -12,7 +12,7 @@ const MAX_WAITS: usize = 30;
 
 const MAX_LOSSES: usize = 1_000;
 
-pub(super) fn tables(timeline: &Timeline<'_>) -> Markup {
+pub(super) fn tables(timeline: &Timeline<'_>) -> Html {
     html! {
         section #tables {
             h2 { "Details" }
@@ -25,7 +25,7 @@ pub(super) fn tables(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-fn faults(timeline: &Timeline<'_>) -> Markup {
+fn faults(timeline: &Timeline<'_>) -> Html {
     let rows = timeline.faults.iter().map(|fault| fault_row(timeline, fault));
 
     html! {
@@ -36,7 +36,7 @@ fn faults(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-fn fault_row(timeline: &Timeline<'_>, fault: &Fault<'_>) -> Markup {
+fn fault_row(timeline: &Timeline<'_>, fault: &Fault<'_>) -> Html {
     html! {
         tr {
             td { (link(timeline, &format!("fault-{}", fault.id), fault.at, (fault.at, fault.end()))) }
@@ -51,7 +51,7 @@ fn fault_row(timeline: &Timeline<'_>, fault: &Fault<'_>) -> Markup {
     }
 }
 
-fn losses(timeline: &Timeline<'_>) -> Markup {
+fn losses(timeline: &Timeline<'_>) -> Html {
     let losses = timeline.acquisitions.iter().filter(|hold| hold.is_lost()).count();
     let rows = timeline.acquisitions.iter().filter_map(|hold| loss_row(timeline, hold)).take(MAX_LOSSES);
 
@@ -64,7 +64,7 @@ fn losses(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-fn loss_row(timeline: &Timeline<'_>, hold: &Acquisition<'_>) -> Option<Markup> {
+fn loss_row(timeline: &Timeline<'_>, hold: &Acquisition<'_>) -> Option<Html> {
     let Outcome::Lost(notified_at, reason) = hold.outcome else { return None };
     let validity_ended = if notified_at <= hold.valid_until {
         format!("{} later", between(notified_at, hold.valid_until))
@@ -84,7 +84,7 @@ fn loss_row(timeline: &Timeline<'_>, hold: &Acquisition<'_>) -> Option<Markup> {
     })
 }
 
-fn waits(timeline: &Timeline<'_>) -> Markup {
+fn waits(timeline: &Timeline<'_>) -> Html {
     let mut waits: Vec<_> =
         timeline.acquisitions.iter().filter(|acquisition| acquisition.wanted_at.is_some()).collect();
     waits.sort_by_key(|acquisition| Reverse(wait_time(acquisition)));
@@ -98,7 +98,7 @@ fn waits(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-fn wait_row(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>) -> Markup {
+fn wait_row(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>) -> Html {
     html! {
         tr {
             td { (link_to_acquisition(timeline, acquisition, acquisition.begin)) }
@@ -128,7 +128,7 @@ fn end_of_wait(acquisition: &Acquisition<'_>) -> String {
     "the end of the run".to_owned()
 }
 
-fn table(titles: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
+fn table(titles: &[&str], rows: impl Iterator<Item = Html>) -> Html {
     html! {
         div.wide {
             table {
@@ -139,12 +139,12 @@ fn table(titles: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
     }
 }
 
-fn link_to_acquisition(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>, at: u64) -> Markup {
+fn link_to_acquisition(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>, at: u64) -> Html {
     link(timeline, &format!("a{}", acquisition.index), at, (acquisition.begin, acquisition.drawn_to()))
 }
 
 /// A link to the timeline, with the time `at` as its text. The script zooms to the interval.
-fn link(timeline: &Timeline<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Markup {
+fn link(timeline: &Timeline<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Html {
     let scale = timeline.scale;
 
     html! {

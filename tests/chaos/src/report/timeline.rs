@@ -13,7 +13,7 @@ mod tracks;
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::model::{Acquisition, Timeline};
 use super::violations;
@@ -66,13 +66,13 @@ impl<'a, 'b> View<'a, 'b> {
 struct Row {
     /// The CSS class that a switch hides.
     class: &'static str,
-    label: Markup,
+    label: Html,
     height: usize,
-    picture: Markup,
+    picture: Html,
 }
 
 /// The timeline, with its legend and its controls.
-pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
+pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Html {
     let view = View::new(timeline, verdict);
 
     html! {
@@ -91,7 +91,7 @@ pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     }
 }
 
-fn chart(view: &View<'_, '_>, verdict: &Verdict) -> Markup {
+fn chart(view: &View<'_, '_>, verdict: &Verdict) -> Html {
     let timeline = view.timeline;
     let nodes = faults::node_rows(view);
     let locks = locks::rows(view, verdict);
@@ -113,7 +113,7 @@ fn chart(view: &View<'_, '_>, verdict: &Verdict) -> Markup {
     }
 }
 
-fn section(title: &str, description: &str, rows: &[Row]) -> Markup {
+fn section(title: &str, description: &str, rows: &[Row]) -> Html {
     if rows.is_empty() {
         return html! {};
     }

@@ -1,6 +1,6 @@
 //! The rules and their violations.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::explanation::{cause, evidence};
 use super::model::Timeline;
@@ -16,7 +16,7 @@ pub(super) fn shown(verdict: &Verdict) -> &[Violation] {
 }
 
 /// The result of each rule, with its evidence.
-pub(super) fn rules(verdict: &Verdict) -> Markup {
+pub(super) fn rules(verdict: &Verdict) -> Html {
     html! {
         table.rules {
             @for result in &verdict.rules { (rule_row(result)) }
@@ -24,7 +24,7 @@ pub(super) fn rules(verdict: &Verdict) -> Markup {
     }
 }
 
-fn rule_row(result: &RuleResult) -> Markup {
+fn rule_row(result: &RuleResult) -> Html {
     let (class, icon) = match result.status {
         Status::Passed => ("kept", "✔ "),
         Status::Failed => ("broken", "✖ "),
@@ -48,7 +48,7 @@ fn rule_row(result: &RuleResult) -> Markup {
 
 /// The violation with the most frequent cause, or else the first one. It is brief, so that the
 /// timeline stays in view.
-pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
+pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Html {
     let explained = main_causes(explanations).first().map(|(index, _)| *index);
     let index = explained.unwrap_or(0);
     let Some(violation) = verdict.violations.get(index) else { return html! {} };
@@ -63,7 +63,7 @@ pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
 }
 
 /// Lists the violations. The first ones of each rule have an explanation.
-pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
+pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Html {
     html! {
         section #violations {
             h2 { "Violations" }
@@ -87,7 +87,7 @@ pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
 }
 
 /// The rule and the description of a violation, with a link to its place in the timeline.
-fn heading(timeline: &Timeline<'_>, index: usize, violation: &Violation) -> Markup {
+fn heading(timeline: &Timeline<'_>, index: usize, violation: &Violation) -> Html {
     let scale = timeline.scale;
     let (from, to) = violation.span;
     let place = if index < MAX_SHOWN { format!("#place-{}", index + 1) } else { "#timeline".to_owned() };

@@ -1,6 +1,5 @@
 //! Fifty tasks that lock, hold, renew, cancel, drop and wait, on many names.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -53,7 +52,7 @@ pub(super) struct Tally {
     pub(super) misses: AtomicU64,
 }
 
-pub(super) fn start(runtime: &Runtime, clients: Vec<Locks>, tally: Arc<Tally>) -> Load<(), Infallible> {
+pub(super) fn start(runtime: &Runtime, clients: Vec<Locks>, tally: Arc<Tally>) -> Load<(), !> {
     Load::start(runtime.handle(), TASKS, UNTIL_STOPPED, move |task, number| {
         let locks = clients[task % clients.len()].clone();
         let tally = Arc::clone(&tally);

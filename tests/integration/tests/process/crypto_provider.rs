@@ -82,7 +82,7 @@ fn the_program_chooses_its_provider_and_the_library_uses_that() {
         let closed = format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap());
         let config = ZooKeeperConfig::new([closed]).unwrap().ca_file(files.path("ca.crt"));
         drop(ZooKeeperNode::start(config, real_env().unwrap(), Protections::default()).unwrap());
-        assert_eq!(rustls::ClientConfig::builder().crypto_provider().cipher_suites.len(), 1);
+        assert_eq!(rustls::crypto::CryptoProvider::get_default().unwrap().cipher_suites.len(), 1);
     });
 }
 

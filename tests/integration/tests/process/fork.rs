@@ -31,7 +31,7 @@ type Drawn = [u8; TOKENS * OwnerToken::BYTES];
 /// must not.
 fn draw(env: &dyn Env) -> Drawn {
     let mut drawn = [0; TOKENS * OwnerToken::BYTES];
-    for token in drawn.chunks_exact_mut(OwnerToken::BYTES) {
+    for token in drawn.as_chunks_mut::<{ OwnerToken::BYTES }>().0 {
         env.fill_random(token).unwrap();
     }
     drawn

@@ -14,7 +14,7 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
     Some(match event {
         Event::Began { call: number } => {
             let call = &scene.calls[*number];
-            let list = Some(scene.list_of(call.process)).filter(|_| !scene.setting.procedures.is_empty());
+            let list = (!scene.setting.procedures.is_empty()).then(|| scene.list_of(call.process));
             format!(
                 "{}: {}{}",
                 caller(*number),

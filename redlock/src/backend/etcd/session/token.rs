@@ -7,7 +7,6 @@
 //! A slow ensemble or a slow login has similar symptoms, and extra logins would make things worse.
 //! So we test the token first, and keep using it until a new login has succeeded.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use super::{Monitor, ping};
@@ -37,10 +36,10 @@ impl Monitor {
 
     /// Tests the token whenever a request hangs, and replaces it if necessary. Runs for as long as
     /// the current socket is open.
-    pub(super) async fn keep_token_usable(&self) -> Infallible {
+    pub(super) async fn keep_token_usable(&self) -> ! {
         let dialer = &self.transport.dialer;
         if !dialer.access.login.is_set() {
-            return std::future::pending().await;
+            std::future::pending().await
         }
 
         loop {

@@ -211,7 +211,8 @@ impl<'a> Member<'a> {
     }
 
     fn detail(&self, name: &str) -> Option<&'a str> {
-        self.details.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1])
+        let (pairs, _) = self.details.as_chunks();
+        pairs.iter().find(|[key, _]| *key == name).map(|&[_, value]| value)
     }
 
     /// The host at which clients reach this member.

@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn only_new_members_with_our_slots_replace_us() {
-        let with_slot = |slot, masters| Members { slots: vec![slot..=slot], ..members(masters) };
+        let with_slot =
+            |slot, masters| Members { slots: std::iter::once(slot..=slot).collect(), ..members(masters) };
         let ours = with_slot(0, &[("1", "a"), ("2", "b")]);
 
         assert!(ours.is_replaced_by(&with_slot(0, &[("3", "a"), ("4", "b")])));

@@ -261,7 +261,7 @@ async fn until_unusable(
         why = silent => why,
         why = sentinel::watch(state, config) => why,
         why = boxed(until_moved(state, config, connection)) => why,
-        never = aof::keep_signed(state) => match never {},
-        never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => match never {},
+        never = aof::keep_signed(state) => never,
+        never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => never,
     }
 }

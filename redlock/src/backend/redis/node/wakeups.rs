@@ -332,7 +332,7 @@ impl WakeupConnection {
                 let failure = Failure::new(NodeErrorKind::Unreachable, why.detail);
                 Some(failure.about("the main connection has ended"))
             }
-            never = logins => match never {},
+            never = logins => never,
         };
 
         // Close the connection before its state changes, so that no request is left waiting on it.

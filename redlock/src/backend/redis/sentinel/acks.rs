@@ -5,7 +5,6 @@
 //! which is opened at the first renewal. The count that `WAIT` returns is ignored, because the
 //! [checks](super::confirm) read the acknowledged offsets instead.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use fred::types::Value;
@@ -37,7 +36,7 @@ pub(super) fn wait_arguments() -> Vec<Value> {
 }
 
 /// Requests acknowledgements whenever a renewal waits for them.
-pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -> Infallible {
+pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -> ! {
     let mut kept: Option<ConnectionGuard> = None;
     let mut attempted_at = state.env.now();
     loop {

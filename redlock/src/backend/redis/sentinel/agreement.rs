@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use futures::future::join_all;
 use tokio::sync::Notify;
 
-use super::{Naming, Replies, Wait, claims, query_all, query_one};
+use super::{Naming, Replies, WaitFor, claims, query_all, query_one};
 use crate::backend::common::addresses::{StrayLog, Wording};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
@@ -40,7 +40,7 @@ pub(super) async fn choose(
     sentinels: &[Endpoint],
 ) -> Result<Endpoint, Failure> {
     let chosen_at = state.env.now();
-    let mut replies = query_all(state, master_name, sentinels, true, Wait::ForMajority(None)).await;
+    let mut replies = query_all(state, master_name, sentinels, true, WaitFor::Majority(None)).await;
     leave_out_strays(state, sentinels, &mut replies);
     if replies.namings.is_empty() {
         return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
@@ -92,7 +92,7 @@ pub(super) async fn until_contradicted(
     loop {
         dissent.seen.notified().await;
 
-        let mut replies = query_all(state, master_name, sentinels, true, Wait::ForAll(None)).await;
+        let mut replies = query_all(state, master_name, sentinels, true, WaitFor::All(None)).await;
         leave_out_strays(state, sentinels, &mut replies);
         if replies.undisputed().is_some() {
             continue;
@@ -245,7 +245,7 @@ mod tests {
         }
 
         async fn compare(&self) {
-            let mut replies = query_all(&self.state, "main", &self.addresses, true, Wait::ForAll(None)).await;
+            let mut replies = query_all(&self.state, "main", &self.addresses, true, WaitFor::All(None)).await;
             leave_out_strays(&self.state, &self.addresses, &mut replies);
             Comparison::run(&self.state, "main", &self.addresses, &replies).await;
         }

@@ -5,7 +5,6 @@
 //! Concurrent grants share a check, and a renewal's first check is pipelined right after it. Checks
 //! repeat while a grant is waiting for evidence, and a waiting grant does not delay the others.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -269,7 +268,7 @@ async fn confirm(
 }
 
 /// Checks the grants, and runs their callbacks.
-pub(crate) async fn confirm_grants(state: &NodeState) -> Infallible {
+pub(crate) async fn confirm_grants(state: &NodeState) -> ! {
     let mut waiting: Vec<CheckedGrant> = Vec::new();
     loop {
         let waiting_since = waiting.first().map(|checked| checked.position.reached_at);

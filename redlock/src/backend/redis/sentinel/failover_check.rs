@@ -12,7 +12,7 @@ use futures::future::{join, join_all};
 use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
-use super::{Wait, identity, query_all};
+use super::{WaitFor, identity, query_all};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
@@ -38,7 +38,7 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
     // may lead to whichever sentinel is on the same side.
     let needs_limit = locks.quarantine.is_zero() || sentinels.len() == 1;
     let (replies, master) = join(
-        query_all(state, master_name, sentinels, true, Wait::ForAll(None)),
+        query_all(state, master_name, sentinels, true, WaitFor::All(None)),
         read_master(state, needs_limit),
     )
     .await;

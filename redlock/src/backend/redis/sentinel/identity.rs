@@ -8,7 +8,7 @@ use std::time::Duration;
 use fred::interfaces::Resp3Frame;
 
 use super::listing::{read_info, value_of};
-use super::{Replies, Wait, endpoint, query_all};
+use super::{Replies, WaitFor, endpoint, query_all};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
@@ -244,7 +244,7 @@ async fn hear_all(state: &NodeState, session: &Session, hearing: Hearing) -> Rec
         return Recognition::Unconfirmed;
     };
     let limit = (hearing == Hearing::Brief).then(|| state.config.access.reply_timeout(MIN_HEARING));
-    let replies = query_all(state, master_name, sentinels, true, Wait::ForAll(limit)).await;
+    let replies = query_all(state, master_name, sentinels, true, WaitFor::All(limit)).await;
 
     // A brief hearing can miss slow sentinels that have replied before.
     let known = state.failover.master().identity.descriptions.len();

@@ -111,7 +111,8 @@ pub(super) fn count_of_replicas(description: &Resp3Frame) -> Option<usize> {
 
 /// Looks up `name` in a sentinel's flat list of alternating names and values.
 pub(super) fn value_of<'a>(fields: &[&'a str], name: &str) -> Option<&'a str> {
-    fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1])
+    let (pairs, _) = fields.as_chunks();
+    pairs.iter().find(|[key, _]| *key == name).map(|&[_, value]| value)
 }
 
 fn number(text: Option<&str>) -> Option<u64> {

@@ -10,7 +10,6 @@
 //! their lock does. Repeating a record is also safe, because it never replaces a newer one.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::mem::take;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -114,7 +113,7 @@ fn track(state: &NodeState, session: Arc<Session>, write: Write, hold: Arc<dyn S
 }
 
 /// Checks the releases, and repeats those that the next master may lack.
-pub(crate) async fn follow_releases(state: &NodeState) -> Infallible {
+pub(crate) async fn follow_releases(state: &NodeState) -> ! {
     let new = &state.failover.releases;
     let mut open: VecDeque<SentWrite> = VecDeque::new();
 

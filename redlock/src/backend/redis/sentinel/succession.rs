@@ -4,13 +4,12 @@
 //! The regular polls and checks usually keep the proof recent enough. This module asks all
 //! sentinels only for a lock that needs a newer one, or for a master that needs a marker.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::{Wait, query_all, query_timeout};
+use super::{WaitFor, query_all, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
@@ -80,7 +79,7 @@ pub(super) async fn ask_on_demand(
             continue;
         }
 
-        let wait = Wait::ForProof(needed, query_timeout(state));
+        let wait = WaitFor::Proof(needed, query_timeout(state));
         match query_all(state, master_name, sentinels, false, wait).await.named_by_majority() {
             Some(master) if master == *current => {}
             Some(successor) => return successor,
@@ -92,7 +91,7 @@ pub(super) async fn ask_on_demand(
 }
 
 /// Resolves the replicas' host names while one of them seems to be missing.
-pub(super) async fn look_up_replicas(state: &NodeState) -> Infallible {
+pub(super) async fn look_up_replicas(state: &NodeState) -> ! {
     loop {
         state.failover.lookup_due.notified().await;
 

@@ -1,7 +1,6 @@
 //! Collects evidence about replicas that have left their master, by querying those replicas and the
 //! sentinels.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ const MAX_TICK: Duration = Duration::from_millis(30);
 
 /// Queries each new suspect immediately, and then periodically, because a failover can be abandoned
 /// and a silent replica can reply later.
-pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> Infallible {
+pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> ! {
     loop {
         // A new suspect starts a new round, because earlier replies of the sentinels say nothing
         // about it.

@@ -4,7 +4,6 @@
 //! from memory immediately, so snapshots do not contain it either. Replaying the AOF loads it into
 //! memory, where it stays until a client signs again.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -182,9 +181,9 @@ fn sign_arguments(server: &Server, hashes: &Hashes, marker: &Marker, mode: AofMo
 
 /// Signs the AOF periodically, because a signature becomes outdated, and because an AOF rewrite
 /// drops it.
-pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
+pub(crate) async fn keep_signed(state: &NodeState) -> ! {
     if !state.config.trust_aof {
-        return pending().await;
+        pending().await
     }
 
     loop {

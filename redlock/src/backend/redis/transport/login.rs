@@ -1,6 +1,5 @@
 //! Logs in, and logs in again before a token expires.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
@@ -68,7 +67,7 @@ pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure
     config: &RedisConfig,
     valid_for: Option<Duration>,
     auth: impl Fn(Vec<Value>) -> F,
-) -> Infallible {
+) -> ! {
     let mut next_pause = valid_for.map(|time| time / 2);
     while let Some(pause) = next_pause {
         sleep(&*dialer.env, pause.max(MIN_PAUSE)).await;

@@ -1,6 +1,5 @@
 //! Copies the roster, which lists the addresses of a fleet's members, to those members.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -71,7 +70,7 @@ impl NodeMonitor<'_> {
         timeout: Duration,
         change: impl Fn(Option<&Roster>) -> Roster + Sync,
     ) -> Vec<(usize, NodeError)> {
-        let change = &|stored: Option<&Roster>| Ok::<_, Infallible>(change(stored));
+        let change = &|stored: Option<&Roster>| Ok::<_, !>(change(stored));
         let writes = nodes.into_iter().map(|node| {
             let copy = self.restart_guard.state().verdicts.roster(node).clone();
             async move {

@@ -1,7 +1,6 @@
 //! Notices that a server has begun to evict keys after it was vetted, and that it has stopped.
 //! The rule is in `protocol::safety::eviction`.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -43,7 +42,7 @@ impl Driver {
 
     /// Repeats the checks of a node for as long as it evicts, because not every client has regular
     /// checks.
-    pub(super) async fn watch_eviction(&self, node: usize, criteria: Option<Criteria>) -> Infallible {
+    pub(super) async fn watch_eviction(&self, node: usize, criteria: Option<Criteria>) -> ! {
         while self.checks.eviction(node) == Eviction::On
             && let Some(criteria) = criteria
             && let Some(server) = self.checks.passed(node)

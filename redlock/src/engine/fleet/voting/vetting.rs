@@ -58,7 +58,7 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
             tokio::select! {
                 biased;
                 () = checks.requested(node) => {}
-                never = driver.watch_eviction(node, criteria) => match never {},
+                never = driver.watch_eviction(node, criteria) => never,
             }
 
             // Judge the markers now. We may have been woken for a marker that has been probed but

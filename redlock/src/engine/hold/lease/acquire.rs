@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::requests::VoteRequest;
@@ -138,7 +138,7 @@ impl Inner {
     fn acquiring(machine: LeaseMachine, round: RoundId, info: HolderInfo) -> Self {
         Self {
             machine,
-            subscribers: smallvec![Subscriber::new(Topic::Acquire(round))],
+            subscribers: SmallVec::inline([Subscriber::new(Topic::Acquire(round))]),
             info,
             unsent: Unsent::default(),
             failed_renewal: None,

@@ -104,7 +104,7 @@ impl Inner {
 
     /// Takes the wakers of the subscribers whose topic is decided.
     #[inline]
-    pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<[Waker; 1]> {
+    pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<Waker, 1> {
         let session = self.machine.session();
         let mut wakers = SmallVec::new();
 

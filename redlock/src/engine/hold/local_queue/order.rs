@@ -21,14 +21,14 @@ pub(super) struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Order {
     /// The callers that may start a round, in order.
-    active: SmallVec<[u64; 2]>,
+    active: SmallVec<u64, 2>,
     /// The callers behind the active ones, in order of arrival.
     waiting: BTreeMap<u64, Waiting>,
     /// The callers that were overtaken because they were about to time out. They become active only
     /// if nobody else is waiting.
     passed: BTreeMap<u64, Waiting>,
     /// The callers to wake after the mutex is released.
-    pub(super) woken: SmallVec<[Waker; 1]>,
+    pub(super) woken: SmallVec<Waker, 1>,
 }
 
 impl Order {

@@ -7,7 +7,9 @@
 //! For example, if three of five nodes grant with the counters 7, 7 and 9, the token is 9. The
 //! first two nodes must raise their counters to 9 before the caller gets the lock.
 
-use smallvec::{SmallVec, smallvec};
+use std::iter::repeat_n;
+
+use smallvec::SmallVec;
 
 use crate::protocol::Quorum;
 
@@ -15,14 +17,14 @@ use crate::protocol::Quorum;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Fencing {
     quorum: Quorum,
-    stored: SmallVec<[Option<u64>; 5]>,
+    stored: SmallVec<Option<u64>, 5>,
     /// The token. It is fixed by the first quorum of grants, and later grants do not change it.
     top: Option<u64>,
 }
 
 impl Fencing {
     pub(crate) fn new(quorum: Quorum) -> Self {
-        Self { quorum, stored: smallvec![None; quorum.nodes()], top: None }
+        Self { quorum, stored: repeat_n(None, quorum.nodes()).collect(), top: None }
     }
 
     /// Records that a node has granted or raised its counter, and now stores this value.

@@ -128,7 +128,7 @@ pub(super) async fn kill(docker: Docker, id: String) -> Result<(), String> {
 }
 
 pub(super) async fn start(docker: Docker, id: String) -> Result<(), String> {
-    docker.start_container(&id, None).await.map_err(|error| error_chain(&error))
+    docker.start_container(&id, None).await.map(drop).map_err(|error| error_chain(&error))
 }
 
 /// Pauses a container with the cgroup freezer.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use redlock::testing::servers::redis_program;
-use testcontainers::bollard::query_parameters::CreateImageOptionsBuilder;
+use testcontainers::bollard::query_parameters::{CreateImageOptionsBuilder, InspectImageOptions};
 use testcontainers::bollard::{Docker, body_full};
 
 use super::container::error_chain;
@@ -59,7 +59,7 @@ pub(super) async fn find_or_build(docker: Docker) -> Result<ImageName, String> {
 }
 
 async fn exists(docker: &Docker, image: &ImageName) -> bool {
-    docker.inspect_image(&image.to_string()).await.is_ok()
+    docker.inspect_image(&image.to_string(), None::<InspectImageOptions>).await.is_ok()
 }
 
 async fn pull(docker: &Docker, image: &ImageName) -> Result<(), String> {

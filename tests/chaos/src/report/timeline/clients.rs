@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::faults::{self, PlacedFault};
 use super::labels::describe;
@@ -33,7 +33,7 @@ pub(super) fn colour(view: &View<'_, '_>, name: Option<usize>) -> String {
 }
 
 /// The part of a hold that its validity did not cover.
-pub(super) fn late_work(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize, height: usize) -> Markup {
+pub(super) fn late_work(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize, height: usize) -> Html {
     let Some((from, to)) = hold.late_work else { return html! {} };
     let scale = view.timeline.scale;
 
@@ -107,7 +107,7 @@ fn by_name<'a, 'b>(placed: &[Placed<'a, 'b>]) -> BTreeMap<Option<usize>, Vec<Pla
 
 /// The waits and holds of one lock. Shapes without a tooltip share a path, which keeps the page
 /// small.
-fn shapes_of_lock(view: &View<'_, '_>, placed: &[Placed<'_, '_>], name: Option<usize>) -> Markup {
+fn shapes_of_lock(view: &View<'_, '_>, placed: &[Placed<'_, '_>], name: Option<usize>) -> Html {
     let scale = view.timeline.scale;
     let mut waits = String::new();
     let mut promised = String::new();
@@ -147,7 +147,7 @@ fn shapes_of_lock(view: &View<'_, '_>, placed: &[Placed<'_, '_>], name: Option<u
     }
 }
 
-fn hold_bar(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
+fn hold_bar(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Html {
     let Some((from, to)) = hold.certain() else { return html! {} };
     let scale = view.timeline.scale;
     let label = hold.token.map(|token| view.tokens.abbreviate(token));
@@ -161,7 +161,7 @@ fn hold_bar(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
     }
 }
 
-fn failed_attempt(view: &View<'_, '_>, attempt: &Acquisition<'_>, y: usize) -> Markup {
+fn failed_attempt(view: &View<'_, '_>, attempt: &Acquisition<'_>, y: usize) -> Html {
     let Some((from, to)) = attempt.wait() else { return html! {} };
     let line = view.timeline.scale.line_path(from, to, y + BAR_HEIGHT / 2);
 
@@ -174,7 +174,7 @@ fn failed_attempt(view: &View<'_, '_>, attempt: &Acquisition<'_>, y: usize) -> M
 
 /// The fencing token, the late work and the loss of a hold. A zoom must not stretch their text and
 /// patterns.
-fn marks(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
+fn marks(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Html {
     if !view.has_own_shape(hold) {
         return html! {};
     }
@@ -191,7 +191,7 @@ fn marks(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
     }
 }
 
-fn token_label(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
+fn token_label(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Html {
     let Some((from, to)) = hold.certain() else { return html! {} };
     let Some(token) = hold.token else { return html! {} };
 
@@ -204,7 +204,7 @@ fn token_label(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup 
     html! { text.(colour(view, hold.name)) x=(scale.percent(from)) dx="3" y=(y + 11) { (label) } }
 }
 
-fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
+fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Html {
     let scale = view.timeline.scale;
 
     html! {
@@ -221,7 +221,7 @@ fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
 }
 
 /// The faults of a client's process, which cover all tracks of its holds.
-fn process_faults(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
+fn process_faults(view: &View<'_, '_>, client: usize, height: usize) -> Html {
     html! {
         @for fault in view.timeline.faults.iter().filter(|fault| fault.target == Target::Client(client)) {
             (faults::draw(view, &PlacedFault { fault, y: 1, height: height - 2, is_labelled: false }))
@@ -229,7 +229,7 @@ fn process_faults(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
     }
 }
 
-fn starved(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
+fn starved(view: &View<'_, '_>, client: usize, height: usize) -> Html {
     let scale = view.timeline.scale;
 
     html! {

@@ -1,6 +1,6 @@
 //! Draws faults, and a row for each node.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::tracks::Tracks;
 use super::{Row, View};
@@ -103,7 +103,7 @@ fn quarantines(timeline: &Timeline<'_>, node: usize) -> Vec<(u64, u64)> {
     spans
 }
 
-fn draw_quarantine(timeline: &Timeline<'_>, node: usize, (from, to): (u64, u64), height: usize) -> Markup {
+fn draw_quarantine(timeline: &Timeline<'_>, node: usize, (from, to): (u64, u64), height: usize) -> Html {
     let scale = timeline.scale;
 
     html! {
@@ -117,7 +117,7 @@ fn draw_quarantine(timeline: &Timeline<'_>, node: usize, (from, to): (u64, u64),
 }
 
 /// A bar for a lasting fault, or a mark for an instant one.
-pub(super) fn draw(view: &View<'_, '_>, placed: &PlacedFault<'_, '_>) -> Markup {
+pub(super) fn draw(view: &View<'_, '_>, placed: &PlacedFault<'_, '_>) -> Html {
     let fault = placed.fault;
     let scale = view.timeline.scale;
     let x = scale.percent(fault.at);
@@ -138,7 +138,7 @@ pub(super) fn draw(view: &View<'_, '_>, placed: &PlacedFault<'_, '_>) -> Markup 
     }
 }
 
-fn draw_label(scale: Scale, fault: &Fault<'_>, y: usize) -> Markup {
+fn draw_label(scale: Scale, fault: &Fault<'_>, y: usize) -> Html {
     let label = fault.label();
     let is_beside = !scale.fits(&label, fault.at, fault.end());
     let start = if is_beside { fault.end() } else { fault.at };

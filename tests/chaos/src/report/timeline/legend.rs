@@ -1,6 +1,6 @@
 //! The legend and the controls of the timeline.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::clients::{COLOURS, colour};
 use super::{MAX_NAMES, View};
@@ -21,7 +21,7 @@ const FAULTS: [(&str, &str); 6] = [
 ];
 
 /// Explains the shapes that can occur in this run.
-pub(super) fn legend(view: &View<'_, '_>) -> Markup {
+pub(super) fn legend(view: &View<'_, '_>) -> Html {
     let timeline = view.timeline;
 
     html! {
@@ -47,7 +47,7 @@ pub(super) fn legend(view: &View<'_, '_>) -> Markup {
     }
 }
 
-fn built_in_entries() -> Markup {
+fn built_in_entries() -> Html {
     html! {
         (bar_entry("uncontested", "uncontested lock"))
         (entry(html! { g.n0 { path.promised d="M1 4h32v6h-32z" {} } }, "remaining validity"))
@@ -58,7 +58,7 @@ fn built_in_entries() -> Markup {
     }
 }
 
-fn fault_entries(faults: &[Fault<'_>]) -> Markup {
+fn fault_entries(faults: &[Fault<'_>]) -> Html {
     html! {
         @for (class, meaning) in FAULTS {
             @if faults.iter().any(|fault| fault.css_class() == class) {
@@ -72,20 +72,20 @@ fn fault_entries(faults: &[Fault<'_>]) -> Markup {
     }
 }
 
-fn entry(shape: Markup, meaning: &str) -> Markup {
+fn entry(shape: Html, meaning: &str) -> Html {
     html! { li { svg width="34" height="14" { (shape) } (meaning) } }
 }
 
-fn bar_entry(class: &str, meaning: &str) -> Markup {
+fn bar_entry(class: &str, meaning: &str) -> Html {
     entry(html! { rect.(class) x="1" y="1" width="32" height="12" {} }, meaning)
 }
 
-fn mark_entry(mark: Markup, meaning: &str) -> Markup {
+fn mark_entry(mark: Html, meaning: &str) -> Html {
     html! { li { svg.mark width="14" height="14" { (mark) } (meaning) } }
 }
 
 /// The controls, with the colour of each lock. Without the script only the colours remain.
-pub(super) fn controls(view: &View<'_, '_>) -> Markup {
+pub(super) fn controls(view: &View<'_, '_>) -> Html {
     html! {
         div.controls {
             span.needs-script {
@@ -107,7 +107,7 @@ pub(super) fn controls(view: &View<'_, '_>) -> Markup {
     }
 }
 
-fn name_switch(view: &View<'_, '_>, name: usize) -> Markup {
+fn name_switch(view: &View<'_, '_>, name: usize) -> Html {
     html! {
         label.name-switch {
             input.needs-script type="checkbox" checked data-hides={ "name" (name) };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::clients::{colour, late_work};
 use super::{MAX_NAMES, Row, View};
@@ -92,7 +92,7 @@ impl<'a> LockRow<'a> {
         Row { class: "lock", label, height, picture: self.picture(height) }
     }
 
-    fn picture(&self, height: usize) -> Markup {
+    fn picture(&self, height: usize) -> Html {
         let view_box = self.view.timeline.scale.view_box(height);
 
         html! {
@@ -117,7 +117,7 @@ impl<'a> LockRow<'a> {
     }
 
     /// One path for all remaining validities, and one for the holds without a shape of their own.
-    fn merged_shapes(&self) -> Markup {
+    fn merged_shapes(&self) -> Html {
         let scale = self.view.timeline.scale;
         let mut promised = String::new();
         let mut holds = String::new();
@@ -141,7 +141,7 @@ impl<'a> LockRow<'a> {
         }
     }
 
-    fn hold_bar(&self, hold: &Acquisition<'_>) -> Markup {
+    fn hold_bar(&self, hold: &Acquisition<'_>) -> Html {
         let Some((from, to)) = hold.certain() else { return html! {} };
         let scale = self.view.timeline.scale;
         let label = self.has_labels().then(|| self.label_text(hold));
@@ -153,7 +153,7 @@ impl<'a> LockRow<'a> {
         }
     }
 
-    fn hold_label(&self, hold: &Acquisition<'_>) -> Markup {
+    fn hold_label(&self, hold: &Acquisition<'_>) -> Html {
         let Some((from, to)) = hold.certain() else { return html! {} };
         let scale = self.view.timeline.scale;
         let label = self.label_text(hold);

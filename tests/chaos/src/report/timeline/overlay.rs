@@ -1,6 +1,6 @@
 //! The layers behind and above all rows: the grid, the time after the faults, and the violations.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::oracle::Verdict;
 use crate::report::model::Timeline;
@@ -9,7 +9,7 @@ use crate::report::violations::shown;
 
 const MAX_TICKS: u64 = 12;
 
-pub(super) fn background(timeline: &Timeline<'_>) -> Markup {
+pub(super) fn background(timeline: &Timeline<'_>) -> Html {
     let scale = timeline.scale;
 
     html! {
@@ -28,7 +28,7 @@ pub(super) fn background(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-pub(super) fn axis(scale: Scale) -> Markup {
+pub(super) fn axis(scale: Scale) -> Html {
     // A nanosecond needs nine decimals, and each power of ten saves one.
     let decimals = 9_usize.saturating_sub(tick_step(scale).ilog10() as usize);
 
@@ -50,7 +50,7 @@ pub(super) fn axis(scale: Scale) -> Markup {
 }
 
 /// A mark for each violation, which links to its description.
-pub(super) fn violations_row(scale: Scale, verdict: &Verdict) -> Markup {
+pub(super) fn violations_row(scale: Scale, verdict: &Verdict) -> Html {
     html! {
         div.row.violations {
             div.label { "violations" }
@@ -72,7 +72,7 @@ pub(super) fn violations_row(scale: Scale, verdict: &Verdict) -> Markup {
 }
 
 /// A band across all rows for each violation. Its line keeps an instant visible.
-pub(super) fn foreground(scale: Scale, verdict: &Verdict) -> Markup {
+pub(super) fn foreground(scale: Scale, verdict: &Verdict) -> Html {
     html! {
         svg.before aria-hidden="true" {
             @for violation in shown(verdict) {

@@ -63,7 +63,7 @@ fn base64(bytes: &[u8]) -> String {
         let bits = group.iter().fold(0_usize, |bits, byte| bits << 8 | usize::from(*byte));
         [18, 12, 6, 0].map(|shift| char::from(DIGITS[bits >> shift & 63]))
     };
-    bytes.chunks_exact(3).flat_map(group).collect()
+    bytes.as_chunks::<3>().0.iter().flat_map(|three| group(three)).collect()
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn setting(dice: &Dice<'_>) -> Setting {
     let new = Profile { name: Some(0), wait: 20..200, hold: (20, 300), ..base.clone() };
     // The third client reaches all nodes and ends quarantines. It locks either a separate name or
     // the contended one.
-    let name = Some(1).filter(|_| dice.below(4) > 0);
+    let name = (dice.below(4) > 0).then_some(1);
     let third = Profile { name, wait: 10..500, hold: (100, 1_000), ..base };
     let clients = [old, new, third].iter().flat_map(|one| dice.alike(1, one)).collect();
     let mut setting = quiet(dice, dice.one_of(&[3, 3, 5]), Duration::from_millis(longest), clients);

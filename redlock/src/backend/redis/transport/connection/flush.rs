@@ -6,7 +6,6 @@
 //! reduces throughput by 23 % with four tasks and by 9 % with sixteen (benchmark `throughput`,
 //! current-thread runtime).
 
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -96,7 +95,7 @@ impl Connection {
     }
 
     /// Flushes whenever the reader is asked to.
-    pub(super) async fn flush_on_demand(&self) -> Infallible {
+    pub(super) async fn flush_on_demand(&self) -> ! {
         loop {
             self.flusher.needed.notified().await;
             self.send_collected();
@@ -104,14 +103,14 @@ impl Connection {
             if written.is_err() {
                 // Leave it to the reading side to report the cause, such as a client certificate
                 // that the server rejected.
-                return std::future::pending().await;
+                std::future::pending().await
             }
         }
     }
 
     /// Flushes deferred batches after a short delay, in case the caller's runtime is blocked.
     /// Renewals may be queued behind such a batch.
-    pub(super) async fn flush_overdue(&self) -> Infallible {
+    pub(super) async fn flush_overdue(&self) -> ! {
         const STEP: u64 = MAX_DEFERRAL.as_nanos() as u64;
         loop {
             self.flusher.deferred.notified().await;

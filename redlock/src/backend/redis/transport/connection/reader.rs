@@ -1,6 +1,5 @@
 //! Reads the replies and runs their callbacks. Also ends the requests that time out.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -72,8 +71,8 @@ impl Reader {
                 End::Closed
             }
             Either::Left((Err(end), _)) => end,
-            Either::Left((Ok(never), _)) => match never {},
-            Either::Right((never, _)) => match never.0 {},
+            Either::Left((Ok(never), _)) => never,
+            Either::Right((never, _)) => never.0,
         };
 
         connection.close(self.failure_of(end));
@@ -103,7 +102,7 @@ impl Reader {
     }
 
     /// Decodes replies, and passes each one to its caller as soon as it is proven.
-    async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<Infallible, End> {
+    async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<!, End> {
         let mut input = Vec::with_capacity(READ_BUFFER_BYTES);
         let mut proven = Vec::new();
         let mut operations = Vec::new();
@@ -224,7 +223,7 @@ impl Connection {
     }
 
     /// Runs the callbacks of operations that time out.
-    async fn expire_operations(&self) -> Infallible {
+    async fn expire_operations(&self) -> ! {
         loop {
             let timer = lock(&self.output).queue.reset_timer();
             let Some(at) = timer else {
