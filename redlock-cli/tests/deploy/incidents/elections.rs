@@ -9,6 +9,7 @@ use tokio::runtime::Runtime;
 
 use super::prometheus::SCRAPES_PER_MINUTE;
 use super::{Prometheus, SECOND, candidate, fleet};
+use crate::support::eventually;
 
 pub(super) fn leader_resigns(prometheus: &mut Prometheus) {
     let fleet = fleet(3);
@@ -40,6 +41,12 @@ pub(super) fn outage_stops_the_leader(prometheus: &mut Prometheus) {
     // A campaign without a wait limit does not fail.
     drop(runtime);
     let election = election.wait_at_most(SECOND / 10);
+
+    // The ended term keeps its lock for the stop margin. Until then, a campaign finds it busy.
+    eventually("a campaign asks the nodes", || {
+        block_on(election.campaign()).unwrap_err();
+        prometheus.sum("election_failures_total unavailable") > 0.0
+    });
     prometheus.scrape_during(6, || assert!(block_on(election.campaign()).is_err()));
 }
 

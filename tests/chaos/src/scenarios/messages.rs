@@ -213,7 +213,8 @@ fn earlier_round(fixture: &Fixture) -> Result {
         Ok(has_delivered_late_release(&links[0]))
     })?;
 
-    match fixture.try_acquire(&other) {
+    // The link has passed that release on, but the server may not have run it yet.
+    match fixture.keep_trying(&other.lock(NAME)) {
         Some(rival) => check_no_overlap(&guard, &rival),
         None => Ok(Finding::Good),
     }
