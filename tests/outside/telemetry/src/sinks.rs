@@ -13,6 +13,7 @@ use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData
 use sentry_core::protocol::EnvelopeItem;
 use sentry_core::test::TestTransport;
 use sentry_core::{ClientOptions, Hub};
+use sentry_tracing::{BreadcrumbLayer, ErrorLayer, SpanLayer};
 use serde_json::Value;
 use tracing::{Event, Span, Subscriber};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
@@ -43,12 +44,10 @@ impl Sinks {
         }
 
         let sentry = TestTransport::new();
-        let options = ClientOptions {
-            dsn: Some("https://public@sentry.invalid/1".parse()?),
-            transport: Some(Arc::new(Arc::clone(&sentry))),
-            traces_sample_rate: 1.0,
-            ..ClientOptions::default()
-        };
+        let options = ClientOptions::new()
+            .dsn("https://public@sentry.invalid/1")
+            .transport(Arc::clone(&sentry))
+            .traces_sample_rate(1.0);
         Hub::current().bind_client(Some(Arc::new(options.into())));
 
         let spans = InMemorySpanExporter::default();
@@ -59,7 +58,9 @@ impl Sinks {
         let json = fmt::layer().json().without_time().with_writer(|| JSON.make_writer());
         tracing_subscriber::registry()
             .with(json.with_filter(EnvFilter::new(filter)))
-            .with(sentry_tracing::layer().with_filter(LevelFilter::INFO))
+            .with(SpanLayer::new().with_filter(LevelFilter::INFO))
+            .with(BreadcrumbLayer::new().with_filter(LevelFilter::INFO))
+            .with(ErrorLayer::new().with_filter(LevelFilter::ERROR))
             .with(tracing_opentelemetry::layer().with_tracer(tracer).with_filter(LevelFilter::DEBUG))
             .with(TraceIds.with_filter(LevelFilter::INFO))
             .init();
