@@ -41,6 +41,7 @@ debug = false
 incremental = true
 
 [dependencies]
+percent-encoding = "{percent-encoding}"
 proptest = {{ version = "{proptest[version]}", default-features = false, features = ["std"] }}
 smallvec = "{smallvec}"
 thiserror = "{thiserror}"

@@ -71,29 +71,32 @@ mod tests {
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_nanos(10);
-    const DUE_AT_10: Heartbeats = Due { by: at(10), timeout: TIMEOUT };
 
-    const fn at(nanos: u64) -> Instant {
+    fn due_at_10() -> Heartbeats {
+        Due { by: at(10), timeout: TIMEOUT }
+    }
+
+    fn at(nanos: u64) -> Instant {
         Instant::from_nanos(nanos)
     }
 
     #[test]
     fn a_heartbeat_in_time_moves_the_deadline() {
-        assert_eq!(NotExpected.expect(TIMEOUT, at(0)), DUE_AT_10);
-        assert_eq!(DUE_AT_10.beat(at(9)).due(), Some(at(19)));
-        assert_eq!(DUE_AT_10.expect(Duration::MAX, at(9)).due(), Some(at(u64::MAX)));
+        assert_eq!(NotExpected.expect(TIMEOUT, at(0)), due_at_10());
+        assert_eq!(due_at_10().beat(at(9)).due(), Some(at(19)));
+        assert_eq!(due_at_10().expect(Duration::MAX, at(9)).due(), Some(at(u64::MAX)));
     }
 
     #[test]
     fn a_stall_is_final() {
-        assert_eq!([at(9), at(10)].map(|now| DUE_AT_10.at(now).stalled_at()), [None, Some(at(10))]);
-        assert_eq!(DUE_AT_10.end(at(10)), Stalled(at(10)));
-        assert_eq!(DUE_AT_10.expect(TIMEOUT, at(10)), Stalled(at(10)));
-        assert_eq!(DUE_AT_10.beat(at(10)).beat(at(11)), Resumed(at(10)));
+        assert_eq!([at(9), at(10)].map(|now| due_at_10().at(now).stalled_at()), [None, Some(at(10))]);
+        assert_eq!(due_at_10().end(at(10)), Stalled(at(10)));
+        assert_eq!(due_at_10().expect(TIMEOUT, at(10)), Stalled(at(10)));
+        assert_eq!(due_at_10().beat(at(10)).beat(at(11)), Resumed(at(10)));
     }
 
     #[test]
     fn ended_work_never_stalls() {
-        assert_eq!(DUE_AT_10.end(at(9)).beat(at(11)).at(at(99)), NotExpected);
+        assert_eq!(due_at_10().end(at(9)).beat(at(11)).at(at(99)), NotExpected);
     }
 }
