@@ -112,3 +112,40 @@ fn expiry_is_not_before_the_minimum_hold_time() {
     let lease = after(Terms { at_least: Some(20 * SECOND), ..PLAIN }, &[Event::Drop]);
     assert!(stay_until(&lease, Duration::ZERO) > Some(at(20_000)));
 }
+
+/// The report of a first hold that has ended with this loss, or without one.
+fn ended(lost: Option<LostReason>) -> Option<Change> {
+    Some(Change::Ended { lost, is_new_loss: lost.is_some(), held_since: at(0) })
+}
+
+#[test]
+fn expiry_during_a_hold_is_a_new_loss() {
+    assert_eq!(after(PLAIN, &[]).handle(Event::Tick, at(10_000)).change, ended(Some(LostReason::Expired)));
+}
+
+#[test]
+fn expiry_during_a_delayed_release_is_a_loss_only_before_the_step_is_over() {
+    // The validity ends at 9,898 ms.
+    for (abandoned_at, lost) in [(4_898, None), (4_899, Some(LostReason::Expired))] {
+        let mut lease = after(PLAIN, &[]);
+        for event in [Event::AbandonStep(5 * SECOND), Event::DelayRelease] {
+            let _ = lease.handle(event, at(abandoned_at));
+        }
+
+        assert_eq!(lease.handle(Event::Tick, at(10_000)).change, ended(lost));
+    }
+}
+
+#[test]
+fn missing_keys_during_a_delayed_release_are_a_loss() {
+    let mut lease = after(PLAIN, &[ABANDON, Event::DelayRelease]);
+    let change = lease.handle(Event::Lose(LostReason::Missing), at(1_000)).change;
+
+    assert_eq!(change, ended(Some(LostReason::Missing)));
+}
+
+#[test]
+fn undelivered_lease_gets_no_delayed_release() {
+    let terms = Terms { at_least: Some(3 * SECOND), takeover_delay: 21 * SECOND, ..PLAIN };
+    assert_eq!(delay_release(granted(terms, true, 0), 0), Outcome::Refused);
+}

@@ -131,3 +131,76 @@ fn keys_of_a_lost_step_are_expected_to_stay() {
 
     assert_eq!(stay_until, Some(at(COVERED + 3 * 3_027 + 1_000)));
 }
+
+/// Asks to keep the keys for a step of this many milliseconds from time 0.
+fn cover_for(lease: &mut LeaseMachine, millis: u64, longest_ttl: Duration) -> Result<Instant, StepError> {
+    lease.cover_long_step(0, request_for(millis), longest_ttl, DriftFactor::DEFAULT, true, at(0))
+}
+
+fn request_for(millis: u64) -> StepRequest {
+    StepRequest { longest: Duration::from_millis(millis), has_token: true }
+}
+
+#[test]
+fn step_of_exactly_the_limit_is_supported() {
+    assert_eq!(cover_for(&mut delivered(PLAIN), 26_905, 30 * SECOND), Ok(at(26_905 + 2_500)));
+}
+
+#[test]
+fn shorter_step_does_not_shorten_the_keys_of_a_longer_one() {
+    let mut lease = in_long_step(PLAIN);
+    assert_eq!(cover_for(&mut lease, 40_000, Ttl::MAX), Ok(at(42_500)));
+
+    assert_eq!(lease.keys_needed_until(at(0)), at(COVERED));
+}
+
+#[test]
+fn renewals_go_on_for_the_longest_of_several_steps() {
+    let mut lease = in_long_step(PLAIN);
+    assert_eq!(cover_for(&mut lease, 1_000, Ttl::MAX), Ok(at(3_500)));
+    assert_eq!(lease.begin_long_step(0, request_for(1_000), at(1_000), Some(at(3_500)), at(0)), Ok(()));
+
+    assert!(lease.step_needs_renewal());
+}
+
+#[test]
+fn step_needs_renewals_only_while_its_keys_outlast_the_validity() {
+    // The validity ends at 9,898, and the keys stay for 2,500 longer than the step.
+    for (longest, needs_renewal) in [(7_398, false), (7_399, true)] {
+        let mut lease = delivered(PLAIN);
+        let kept_until = cover_for(&mut lease, longest, Ttl::MAX).ok();
+        let begun =
+            lease.begin_long_step(0, request_for(longest), at(1_000 + longest), kept_until, at(1_000));
+
+        assert_eq!(begun, Ok(()));
+        assert_eq!(lease.step_needs_renewal(), needs_renewal);
+    }
+}
+
+#[test]
+fn step_within_the_ttl_does_not_change_the_expected_expiry() {
+    let stay_until =
+        |lease: &LeaseMachine| lease.keys_stay_until(0, DriftFactor::DEFAULT, Duration::ZERO, at(40_000));
+    let mut lease = delivered(PLAIN);
+    let without_step = stay_until(&lease);
+
+    assert_eq!(cover_for(&mut lease, 1_000, Ttl::MAX), Ok(at(3_500)));
+    assert_eq!(stay_until(&lease), without_step);
+}
+
+#[test]
+fn long_keys_without_a_minimum_hold_time_delay_nothing() {
+    let mut lease = in_long_step(PLAIN);
+    lease.report(0, Report::StepEnded(at(300_000)), at(500));
+
+    assert_eq!(lease.handle(Event::DelayRelease, at(500)).outcome, Outcome::Refused);
+    assert!(!lease.has_abandoned_step());
+}
+
+#[test]
+fn tokens_are_not_overdue_before_their_step() {
+    let mut lease = in_long_step(PLAIN);
+    lease.report(0, Report::LeftToTokens, at(0));
+
+    assert_eq!(lease.work(0).tokens_overdue_at(PLAIN.ttl), Some(at(300_000)));
+}

@@ -9,11 +9,19 @@ const VALID: u64 = 9_898;
 /// The start of the stop margin.
 const MARGIN: u64 = VALID - 2_500;
 const EXPIRED: Cutoff = Cutoff::Fault(LostReason::Expired);
+const FORCED: Option<Verdict> = Some(Verdict::Forced(LostReason::Expired));
 const SHUT_DOWN: Report = Report::StepDown(StepDown::ShutDown);
 
 fn with(reports: &[Report]) -> LeaseMachine {
     let mut lease = delivered(PLAIN);
     reports.iter().for_each(|&report| lease.report(0, report, at(0)));
+    lease
+}
+
+/// A delivered lease after this event at time 0.
+fn after_event(event: Event) -> LeaseMachine {
+    let mut lease = delivered(PLAIN);
+    let _ = lease.handle(event, at(0));
     lease
 }
 
@@ -237,4 +245,259 @@ fn next_holder_inherits_nothing_of_the_work() {
     lease.report(0, Report::LeftToTokens, at(0));
     assert_eq!(step(&mut lease, 0, 1), Err(StepError::StopRequested));
     assert!(lease.ends_plainly(at(0)));
+}
+
+#[test]
+fn each_reason_to_stop_has_its_message() {
+    let missing = LostReason::Missing;
+
+    for (reason, message) in [
+        (StopReason::Ineligible, "the candidate is not eligible any more"),
+        (StopReason::Retired, "the candidate has retired"),
+        (StopReason::ShutDown, "its locks are shut down"),
+        (StopReason::AtRisk, "renewals are failing"),
+        (StopReason::Lost(missing), &format!("the lock is lost: {missing}")),
+        (StopReason::Resigned, "the holder has given up the lock"),
+        (StopReason::Stalled, "the work has sent no heartbeat in time"),
+    ] {
+        assert_eq!(reason.to_string(), message);
+    }
+}
+
+#[test]
+fn work_that_outlives_its_guard_is_asked_to_stop() {
+    let mut lease = with(&[Report::LeftToTokens]);
+
+    assert_eq!(lease.stop_request(0, at(0)), Check::Done(StopReason::Resigned));
+    assert_eq!(step(&mut lease, 0, 1), Err(StepError::StopRequested));
+}
+
+#[test]
+fn request_to_stop_is_checked_again_at_the_earlier_of_heartbeat_and_margin() {
+    for (timeout, expected) in [(SECOND, 1_000), (9 * SECOND, MARGIN)] {
+        let lease = with(&[Report::ExpectHeartbeats(timeout)]);
+        assert_eq!(lease.stop_request(0, at(0)), Check::RepeatAt(at(expected)));
+    }
+}
+
+#[test]
+fn shutdown_is_recorded_as_a_request_to_step_down() {
+    let mut lease = with(&[Report::Leads]);
+    assert_eq!(lease.work(0).step_down(), None);
+
+    let _ = lease.handle(Event::Shutdown, at(0));
+    assert_eq!(lease.work(0).step_down(), Some(StepDown::ShutDown));
+}
+
+#[test]
+fn shutdown_ends_the_handoffs() {
+    let mut lease = after_event(Event::Shutdown);
+    assert_eq!(lease.handle(Event::Offer { hold: 0 }, at(0)).outcome, Outcome::Refused);
+}
+
+#[test]
+fn refused_step_names_the_loss() {
+    let mut lease = after_event(Event::Lose(LostReason::Missing));
+    assert_eq!(step(&mut lease, 0, 1), Err(StepError::Lost(LostReason::Missing)));
+}
+
+#[test]
+fn step_without_a_work_token_is_refused() {
+    let request = StepRequest { longest: SECOND, has_token: false };
+    assert_eq!(with(&[]).begin_step(0, request, at(1_000), at(0)), Err(StepError::StopRequested));
+}
+
+#[test]
+fn permanent_refusal_outlasts_a_renewal() {
+    let mut lease = with(&[SHUT_DOWN]);
+    assert!(!lease.work(0).has_refused_step(lease.valid_until(0)));
+    assert_eq!(step(&mut lease, 0, 1), Err(StepError::StopRequested));
+
+    renew(&mut lease, 1_000);
+    assert!(lease.work(0).has_refused_step(lease.valid_until(0)));
+}
+
+#[test]
+fn work_has_a_clean_up_only_if_it_asks_for_one() {
+    assert!(!with(&[Report::Leads]).work(0).has_clean_up());
+    assert!(with(&[Report::CleanUp(SECOND)]).work(0).has_clean_up());
+}
+
+#[test]
+fn shorter_clean_up_replaces_an_earlier_one() {
+    let lease = with(&[Report::CleanUp(4 * SECOND), Report::CleanUp(2 * SECOND)]);
+    assert_cancelled_at(&lease, VALID - 500, EXPIRED);
+}
+
+#[test]
+fn overdue_step_does_not_shorten_the_time_for_another_result() {
+    let mut lease = with(&[]);
+    assert_eq!(step(&mut lease, 5_000, 6_000), Ok(()));
+    assert_eq!(step(&mut lease, 5_000, 9_000), Ok(()));
+
+    lease.report(0, Report::StepEnded(at(9_000)), at(8_000));
+    lease.report(0, Report::StepEnded(at(6_000)), at(8_050));
+    assert_cancelled_at(&lease, 8_100, EXPIRED);
+}
+
+#[test]
+fn long_grace_does_not_keep_a_leader_beyond_the_margin() {
+    let lease = with(&[Report::Leads, Report::Grace(Grace::Chosen(20 * SECOND)), SHUT_DOWN]);
+    assert_cancelled_at(&lease, MARGIN, EXPIRED);
+}
+
+#[test]
+fn grace_begins_at_the_earlier_of_request_and_stall() {
+    for (requested_at, end) in [(200, 1_200), (800, 1_500)] {
+        let mut lease = with(&[Report::Grace(Grace::Default), Report::ExpectHeartbeats(SECOND / 2)]);
+        lease.report(0, SHUT_DOWN, at(requested_at));
+        assert_eq!(lease.grace_end(at(900)), Some((Grace::Default, at(end))));
+    }
+}
+
+#[test]
+fn released_hold_is_not_cancelled_for_lack_of_validity() {
+    assert_eq!(supervise(&after_event(Event::Drop), MARGIN), Check::RepeatAt(Instant::NEVER));
+}
+
+#[test]
+#[cfg(feature = "testing")]
+fn switch_for_stopping_in_time_affects_only_leaders() {
+    for (reports, expected) in
+        [(&[][..], Check::Done(EXPIRED)), (&[Report::Leads], Check::RepeatAt(Instant::NEVER))]
+    {
+        let mut lease = with(reports);
+        lease.session.protections = Protections::without("stop_in_time").unwrap();
+
+        assert_eq!(supervise(&lease, MARGIN), expected);
+        assert_eq!(supervise(&lease, VALID), expected);
+    }
+}
+
+#[test]
+fn work_that_is_cancelled_for_a_loss_counts_as_interrupted() {
+    let mut lease = after_event(Event::Lose(LostReason::Revoked));
+    assert!(!lease.is_interrupted());
+
+    let _ = lease.handle(Event::Supervise, at(0));
+    assert!(lease.is_interrupted());
+}
+
+#[test]
+fn work_that_is_cancelled_after_its_renewal_limit_is_forced() {
+    let mut lease = delivered(Terms { renew_limit: Some(SECOND), ..PLAIN });
+    let _ = lease.handle(Event::Supervise, at(MARGIN));
+
+    assert_eq!(lease.work(0).verdict(), Some(Verdict::Forced(LostReason::RenewLimit)));
+}
+
+#[test]
+fn hold_does_not_end_plainly_once_anything_is_known_about_its_work() {
+    assert!(!with(&[Report::Leads]).ends_plainly(at(0)));
+
+    for event in [Event::AbandonStep(SECOND), Event::CutShort, Event::LetExpire] {
+        assert!(!after_event(event).ends_plainly(at(0)), "{event:?}");
+    }
+}
+
+#[test]
+fn only_the_work_of_a_valid_hold_is_judged() {
+    assert_eq!(verdict(granted(PLAIN, true, 0), false, MARGIN), None);
+    assert_eq!(verdict(with(&[]), false, VALID), None);
+}
+
+#[test]
+fn giving_up_is_reported_only_once() {
+    let mut lease = with(&[]);
+    let end = Event::EndWork { has_failed: false };
+
+    assert_eq!(lease.handle(end, at(MARGIN)).change, Some(Change::GivenUp(LostReason::Expired)));
+    assert_eq!(lease.handle(end, at(MARGIN)).change, None);
+}
+
+#[test]
+fn work_that_is_cut_short_in_an_outage_is_forced() {
+    let mut lease = after_event(Event::RenewalFailed);
+    let _ = lease.handle(Event::CutShort, at(0));
+
+    assert_eq!(verdict(lease, false, 0), FORCED);
+}
+
+#[test]
+fn work_that_obeys_a_warning_in_an_outage_is_forced() {
+    let mut lease = after_event(Event::RenewalFailed);
+    lease.report(0, Report::ToldOfRisk, at(6_000));
+
+    assert_eq!(verdict(lease, false, 6_000), FORCED);
+}
+
+#[test]
+fn guard_that_merely_ends_in_an_outage_is_not_forced() {
+    let mut lease = after_event(Event::RenewalFailed);
+    let _ = lease.handle(Event::DelayRelease, at(0));
+
+    assert_eq!(lease.work(0).verdict(), Some(Verdict::Voluntary));
+}
+
+#[test]
+fn warning_is_ignored_while_more_than_half_of_the_ttl_is_left() {
+    for (told_at, expected) in [(VALID - 5_001, Some(Verdict::Voluntary)), (VALID - 5_000, FORCED)] {
+        let mut lease = with(&[Report::Leads]);
+        lease.report(0, Report::ToldOfRisk, at(told_at));
+        assert_eq!(verdict(lease, false, told_at), expected);
+    }
+}
+
+#[test]
+fn step_without_a_renewal_does_not_withdraw_a_warning() {
+    let mut lease = with(&[Report::Leads]);
+    lease.report(0, Report::ToldOfRisk, at(6_000));
+    assert_eq!(step(&mut lease, 6_000, 6_001), Ok(()));
+
+    assert_eq!(verdict(lease, false, 6_001), FORCED);
+}
+
+#[test]
+fn refused_step_is_a_warning_only_within_the_margin() {
+    for (refused_at, expected) in [(MARGIN - 1, Some(Verdict::Voluntary)), (MARGIN, FORCED)] {
+        let mut lease = with(&[Report::Leads]);
+        assert_eq!(step(&mut lease, refused_at, VALID), Err(StepError::Expiring));
+
+        renew(&mut lease, MARGIN);
+        assert_eq!(verdict(lease, false, MARGIN), expected);
+    }
+}
+
+#[test]
+fn stalled_work_does_not_count_as_forced() {
+    let mut lease = with(&[Report::ExpectHeartbeats(SECOND)]);
+    lease.report(0, Report::ToldOfRisk, at(MARGIN));
+
+    assert_eq!(verdict(lease, true, MARGIN), Some(Verdict::Voluntary));
+}
+
+#[test]
+fn delayed_release_needs_no_heartbeats() {
+    let mut lease = with(&[Report::ExpectHeartbeats(SECOND)]);
+    for event in [Event::AbandonStep(2 * SECOND), Event::DelayRelease] {
+        let _ = lease.handle(event, at(0));
+    }
+
+    assert!(lease.may_renew(at(1_500)));
+}
+
+#[test]
+fn tokens_are_refused_after_a_loss_or_a_stall() {
+    for event in [Event::Lose(LostReason::Missing), Event::Stall] {
+        assert!(!after_event(event).admits_work(0, at(0)), "{event:?}");
+    }
+}
+
+#[test]
+fn tokens_are_overdue_one_ttl_after_their_guard() {
+    let mut lease = with(&[]);
+    assert_eq!(lease.work(0).tokens_overdue_at(PLAIN.ttl), None);
+
+    lease.report(0, Report::LeftToTokens, at(3_000));
+    assert_eq!(lease.work(0).tokens_overdue_at(PLAIN.ttl), Some(at(13_000)));
 }
