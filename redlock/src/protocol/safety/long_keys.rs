@@ -152,12 +152,38 @@ mod tests {
     }
 
     #[test]
+    fn three_keys_on_four_nodes_include_a_spare() {
+        // The two keys that remain after a restart are no quorum, but they still block the lock.
+        let quorum = Quorum::majority(4).unwrap();
+        let nodes = nodes(&[600, 600, 600, 0]);
+        assert_eq!(time_without_spare(OwnerId::from(&TOKEN), &nodes, quorum, MAX_TTL), None);
+    }
+
+    #[test]
+    fn anonymous_key_may_block_a_set_but_does_not_count_for_its_quorum() {
+        let nodes = [Content::Writer(key(TOKEN, 600)), Content::Vacant, Content::Anonymous];
+        assert_eq!(without_quorum(&nodes), Some(600));
+    }
+
+    #[test]
+    fn node_with_both_a_key_and_its_tombstone_counts_until_the_later_expiry() {
+        let both = Content::Readers(vec![key(TOKEN, 5), key(TOKEN.tombstone(), 600)]);
+        assert_eq!(without_quorum(&[Content::Readers(vec![key(TOKEN, 600)]), both]), None);
+    }
+
+    #[test]
     fn tombstone_counts_for_its_owner_and_another_reader_does_not() {
         let other = key(OwnerToken::from_bytes([2; OwnerToken::BYTES]), 600);
         let with = |second| [Content::Readers(vec![key(TOKEN, 600), other]), Content::Readers(vec![second])];
 
         assert_eq!(without_quorum(&with(key(TOKEN.tombstone(), 600))), None);
         assert_eq!(without_quorum(&with(other)), Some(600));
+    }
+
+    #[test]
+    fn key_of_another_program_is_never_long() {
+        let foreign = Key { owner: OwnerId::of_stored(b"another program"), ..key(TOKEN, 600) };
+        assert!(!is_long(&foreign, MAX_TTL));
     }
 
     #[test]

@@ -1,6 +1,6 @@
-use super::force::{Countdown, has_only_leftovers, leftovers};
+use super::force::{Countdown, has_only_leftovers, has_only_long_keys, leftovers, long_keys};
 use super::*;
-use crate::id::{MemoryStatus, NodeSetConfig};
+use crate::id::{MemoryStatus, NodeSetConfig, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::tests::{OURS, admitted, quarantined};
@@ -33,6 +33,22 @@ fn view(nodes: &str) -> Snapshot {
     };
     let quorum = Quorum::majority(nodes.len()).unwrap();
     Snapshot { quorum, witnesses: quorum.blocking(), nodes: nodes.chars().map(node).collect() }
+}
+
+/// Like [`view`], but every key and tombstone outlasts `MAX_TTL`.
+fn long_view(nodes: &str) -> Snapshot {
+    let mut snapshot = view(nodes);
+    for node in &mut snapshot.nodes {
+        let keys = match &mut node.content {
+            Content::Writer(key) => std::slice::from_mut(key),
+            Content::Readers(keys) => keys.as_mut_slice(),
+            _ => continue,
+        };
+        for key in keys {
+            key.remaining = Some(2 * MAX_TTL);
+        }
+    }
+    snapshot
 }
 
 fn states<const N: usize>(snapshots: [&str; N]) -> [RevocationState; N] {
@@ -138,6 +154,28 @@ fn key_and_tombstone_are_told_apart() {
 }
 
 #[test]
+fn nodes_with_the_key_exclude_tombstones_and_other_owners() {
+    let revocation = Revocation::new(A, 6, NOW);
+    assert_eq!(revocation.nodes_with_key(&view("tab-r?")), [1, 4]);
+}
+
+#[test]
+fn owner_is_gone_only_from_a_node_without_its_key_or_tombstone() {
+    let revocation = Revocation::new(A, 4, NOW);
+    let nodes = view("at-b").nodes;
+    assert_eq!([0, 1, 2, 3].map(|node| revocation.is_gone_from(&nodes[node])), [false, false, true, true]);
+}
+
+#[test]
+fn missing_reply_or_anonymous_key_does_not_show_that_the_owner_is_gone() {
+    let revocation = Revocation::new(A, 1, NOW);
+    for content in [Content::Unknown, Content::Anonymous] {
+        let node = NodeReply { content, ..view("a").nodes.remove(0) };
+        assert!(!revocation.is_gone_from(&node), "{node:?}");
+    }
+}
+
+#[test]
 fn revocation_of_a_tombstone_learns_the_owner() {
     let mut revocation = Revocation::new(A.tombstone(), 3, NOW);
     revocation.observe(&view("tta"), NOW, MAX_TTL);
@@ -214,10 +252,14 @@ fn node_with_a_moved_clock_confirms_nothing() {
     assert!(!Revocation::new(A, 3, NOW).has_ended(&snapshot));
 }
 
+fn new_countdown() -> Countdown {
+    Countdown::new(3, MAX_TTL, DriftFactor::DEFAULT, Protections::default())
+}
+
 /// The second at which a countdown is over, if `nodes` gives a snapshot every `interval` seconds.
 fn end_of_countdown(interval: usize, nodes: impl Fn(u64) -> Snapshot) -> Option<u64> {
     let mut revocation = Revocation::new(A, 3, NOW);
-    let mut countdown = Countdown::new(3, MAX_TTL, DriftFactor::DEFAULT, Protections::default());
+    let mut countdown = new_countdown();
 
     (0..200).step_by(interval).find(|&second| {
         let snapshot = nodes(second);
@@ -254,6 +296,37 @@ fn countdown_begins_again_after_a_gap() {
 }
 
 #[test]
+fn countdown_goes_on_only_if_the_tombstone_is_seen_again_before_it_can_expire() {
+    // Each snapshot shows that the tombstones have 5 s left.
+    assert_eq!(end_of_countdown(4, |_| view("ttt")), Some(36));
+    assert_eq!(end_of_countdown(5, |_| view("ttt")), None);
+}
+
+#[test]
+fn countdown_needs_two_confirmations_in_a_row() {
+    assert_eq!(end_of_countdown(1, |second| view(if second == 1 { "aa-" } else { "---" })), Some(3));
+}
+
+#[test]
+fn countdown_that_is_over_stays_over() {
+    let revocation = Revocation::new(A, 3, NOW);
+    let mut countdown = new_countdown();
+
+    let is_over = ["---", "---", "???"].map(|nodes| {
+        countdown.observe(&revocation, &view(nodes), &(NOW..NOW));
+        countdown.is_over()
+    });
+    assert_eq!(is_over, [false, true, true]);
+}
+
+#[test]
+fn loss_of_data_before_the_tombstone_does_not_delay_the_countdown() {
+    let mut snapshot = view("tt?");
+    snapshot.nodes[0].rejection = Some(Rejection::Forgetful);
+    assert_eq!(end_of_countdown(1, |_| snapshot.clone()), Some(32));
+}
+
+#[test]
 fn countdown_begins_again_after_an_unseen_restart() {
     let nodes = |second| {
         let mut snapshot = view("tt?");
@@ -272,6 +345,33 @@ fn countdown_follows_a_greater_max_ttl_in_a_marker() {
 }
 
 #[test]
+fn smaller_max_ttl_in_a_marker_does_not_shorten_the_countdown() {
+    let mut snapshot = view("ttt");
+    snapshot.nodes[2].status = admitted(3, NodeSetConfig { max_ttl: MAX_TTL / 2, ..OURS });
+    assert_eq!(end_of_countdown(1, |_| snapshot.clone()), Some(32));
+}
+
+#[test]
+fn marker_prolongs_the_countdown_only_up_to_the_longest_possible_ttl() {
+    let mut snapshot = view("ttt");
+    snapshot.nodes[2].status = admitted(3, NodeSetConfig { max_ttl: 2 * Ttl::MAX, ..OURS });
+
+    let mut countdown = new_countdown();
+    countdown.record_tombstones(&Revocation::new(A, 3, NOW), &snapshot, &(NOW..NOW));
+    assert_eq!(countdown.length(), Ttl::MAX + DriftFactor::DEFAULT.share(Ttl::MAX));
+}
+
+#[test]
+fn node_is_past_the_validity_once_it_has_had_the_tombstone_for_a_whole_countdown() {
+    let mut countdown = new_countdown();
+    countdown.record_tombstones(&Revocation::new(A, 3, NOW), &long_view("tat"), &(NOW..NOW));
+
+    let length = countdown.length();
+    assert!(countdown.nodes_past_validity(NOW + length.saturating_sub(Duration::from_nanos(1))).is_empty());
+    assert_eq!(countdown.nodes_past_validity(NOW + length), [0, 2]);
+}
+
+#[test]
 fn unjudged_node_starts_no_countdown() {
     let mut snapshot = view("tt?");
     snapshot.nodes[0].rejection = Some(Rejection::Unjudged);
@@ -284,4 +384,56 @@ fn leftovers_never_hide_a_holder() {
     for (nodes, expected) in [("tt--", true), ("ttbb", false), ("tt??", false)] {
         assert_eq!(has_only_leftovers(&Snapshot { witnesses: 3, ..view(nodes) }), expected, "{nodes}");
     }
+}
+
+#[test]
+fn key_without_a_possible_quorum_is_no_holder_beside_leftovers() {
+    assert!(has_only_leftovers(&Snapshot { witnesses: 3, ..view("ttb-") }));
+}
+
+#[test]
+fn node_of_another_list_can_hide_a_holder_beside_leftovers() {
+    let mut snapshot = Snapshot { witnesses: 3, ..view("tt--") };
+    snapshot.nodes[3].rejection = Some(Rejection::MixedList(0));
+    assert!(!has_only_leftovers(&snapshot));
+}
+
+#[test]
+fn each_owner_of_long_keys_is_named_once_with_its_mode() {
+    assert_eq!(long_keys(&long_view("aaB"), MAX_TTL), [((&A).into(), false), ((&B).into(), true)]);
+}
+
+#[test]
+fn short_keys_and_long_tombstones_are_not_listed_as_long_keys() {
+    assert_eq!(long_keys(&view("aaB"), MAX_TTL), []);
+    assert_eq!(long_keys(&long_view("tt-"), MAX_TTL), []);
+}
+
+#[test]
+fn vacant_node_does_not_change_that_all_keys_are_long() {
+    assert!(has_only_long_keys(&long_view("ar-"), MAX_TTL));
+}
+
+#[test]
+fn one_short_key_means_that_not_all_keys_are_long() {
+    let long = Key { owner: (&A).into(), remaining: Some(2 * MAX_TTL) };
+    let short = Key { owner: (&B).into(), remaining: Some(LEFT) };
+
+    let mut snapshot = long_view("AAA");
+    snapshot.nodes[2].content = Content::Readers(vec![long, short]);
+    assert!(!has_only_long_keys(&snapshot, MAX_TTL));
+}
+
+#[test]
+fn missing_or_rejected_reply_may_hide_a_short_key() {
+    for nodes in ["aa?", "aaf"] {
+        assert!(!has_only_long_keys(&long_view(nodes), MAX_TTL), "{nodes}");
+    }
+}
+
+#[test]
+fn anonymous_key_may_be_short() {
+    let mut snapshot = long_view("aaa");
+    snapshot.nodes[2].content = Content::Anonymous;
+    assert!(!has_only_long_keys(&snapshot, MAX_TTL));
 }
