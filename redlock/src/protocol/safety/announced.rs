@@ -259,6 +259,7 @@ fn have_common_id(one: &[String], other: &[String]) -> bool {
 mod tests {
     use super::Recognition::{AskAgain, Confirmed, RefusedForNow, RefusedPermanently, Unconfirmed};
     use super::*;
+    use crate::protocol::safety::tests::at;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -356,6 +357,67 @@ mod tests {
         let master = ReachedMaster { confirmed: MASTER.run_id, known_for: 60 * SECOND, ..MASTER };
         assert_eq!(master.recognize(&[OTHER], 3), Confirmed);
         assert_eq!(master.recognize(&[OTHER, OTHER], 3), RefusedPermanently);
+    }
+
+    #[test]
+    fn half_of_the_sentinels_do_not_refute_a_confirmed_process() {
+        let master = ReachedMaster { confirmed: MASTER.run_id, known_for: 60 * SECOND, ..MASTER };
+        assert_eq!(master.recognize(&[OTHER], 2), Confirmed);
+        assert_eq!(master.recognize(&[OTHER, OTHER], 4), Confirmed);
+    }
+
+    #[test]
+    fn confirmation_from_before_a_refusal_does_not_count() {
+        let master = ReachedMaster { confirmed: MASTER.run_id, was_refused: true, ..MASTER };
+        assert_eq!(master.recognize(&[UNSEEN], 3), RefusedForNow);
+    }
+
+    #[test]
+    fn doubt_gets_a_brief_hearing_and_a_refusal_a_complete_one() {
+        for (recognition, hearing) in [
+            (Confirmed, None),
+            (Unconfirmed, None),
+            (AskAgain, Some(Hearing::Brief)),
+            (RefusedForNow, Some(Hearing::Complete)),
+            (RefusedPermanently, Some(Hearing::Complete)),
+        ] {
+            assert_eq!(Hearing::after(recognition), hearing, "{recognition:?}");
+        }
+    }
+
+    #[test]
+    fn process_is_known_since_it_took_over_the_address() {
+        let mut history = AddressHistory::default();
+        assert_eq!(history.reach("first", at(1_000)), Duration::ZERO);
+        assert_eq!(history.reach("first", at(3_000)), 2 * SECOND);
+
+        assert_eq!(history.reach("second", at(4_000)), Duration::ZERO);
+        assert_eq!(history.reach("second", at(5_000)), SECOND);
+    }
+
+    #[test]
+    fn only_a_confirmation_replaces_the_confirmed_run_id() {
+        let mut history = AddressHistory::default();
+        history.record("first", Confirmed, at(0));
+
+        for recognition in [Unconfirmed, AskAgain, RefusedForNow, RefusedPermanently] {
+            history.record("second", recognition, at(0));
+            assert_eq!(history.confirmed(), Some("first"), "{recognition:?}");
+        }
+
+        history.record("second", Confirmed, at(0));
+        assert_eq!(history.confirmed(), Some("second"));
+    }
+
+    #[test]
+    fn address_counts_as_refused_from_the_first_refusal_until_a_server_is_accepted() {
+        let mut history = AddressHistory::default();
+        history.record("first", RefusedForNow, at(1_000));
+        history.record("second", RefusedPermanently, at(2_000));
+        assert_eq!(history.refused_for(at(3_000)), Some(2 * SECOND));
+
+        history.record("second", Confirmed, at(4_000));
+        assert_eq!(history.refused_for(at(4_000)), None);
     }
 
     #[test]

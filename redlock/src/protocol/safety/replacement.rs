@@ -161,6 +161,19 @@ mod tests {
         assert_eq!(timer.left(at(31_302)), None);
     }
 
+    #[test]
+    fn length_is_the_longest_ttl_plus_its_drift() {
+        assert_eq!(QuarantineTimer::with_defaults(None).length(), Duration::from_millis(30_302));
+    }
+
+    #[test]
+    fn loss_is_recent_until_its_quarantine_ends() {
+        let mut timer = QuarantineTimer::with_defaults(None);
+        timer.begin(at(0));
+        assert!(timer.follows_loss(at(30_301)));
+        assert!(!timer.follows_loss(at(30_302)));
+    }
+
     fn aged(id: &str, millis: u64) -> AgedId<'_> {
         AgedId { id, age: Duration::from_millis(millis) }
     }
@@ -172,6 +185,14 @@ mod tests {
             timer.record_id(at(1_000), None, aged("a", age));
             assert_eq!(timer.left(at(1_000)), left.map(Duration::from_millis), "{age}");
         }
+    }
+
+    #[test]
+    fn id_is_young_until_it_is_as_old_as_the_quarantine_is_long() {
+        let mut timer = QuarantineTimer::with_defaults(None);
+        timer.record_id(at(0), None, aged("a", 0));
+        assert!(timer.is_id_young(at(30_301)));
+        assert!(!timer.is_id_young(at(30_302)));
     }
 
     #[test]

@@ -5,6 +5,8 @@ use super::*;
 use crate::protocol::safety::tests::at;
 
 const OLD: u8 = 100;
+/// Another address of the old master.
+const ALIAS: u8 = 110;
 const REPLICAS: [u8; 2] = [101, 102];
 
 fn listing(millis: u64, acknowledged: &[(u8, u64)]) -> Listing<u8> {
@@ -46,7 +48,6 @@ fn replicas_prove_only_what_they_have_acknowledged_beyond() {
 
 #[test]
 fn sentinel_that_uses_an_alias_counts_once_that_is_known() {
-    const ALIAS: u8 = 110;
     let mut client = connected(3, &REPLICAS);
     client.record_naming(&0, &OLD, None, at(10));
     client.record_naming(&1, &ALIAS, None, at(10));
@@ -153,6 +154,148 @@ fn marker_needs_a_majority_since_the_master_was_chosen() {
 
     client.record_naming(&1, &OLD, None, at(11));
     assert!(client.may_get_marker(&Protections::default()));
+}
+
+#[test]
+fn no_replica_is_missed_before_the_first_listing() {
+    assert!(!Succession::<u8>::default().misses_replica());
+    assert!(!connected(3, &REPLICAS).misses_replica());
+}
+
+#[test]
+fn proof_carries_over_only_to_a_master_with_a_known_address() {
+    for (address, is_proven) in [(OLD, true), (ALIAS, true), (REPLICAS[0], false)] {
+        let mut client = connected(3, &[]);
+        client.record_aliases(&OLD, vec![ALIAS]);
+        client.record_listing(&listing(10, &[]), 0);
+
+        client.follow(vec![address], 3, at(20));
+        assert_eq!(proves(&client, 10), is_proven, "{address}");
+    }
+}
+
+#[test]
+fn older_proof_does_not_replace_a_newer_one() {
+    let mut client = connected(1, &[]);
+    client.record_listing(&listing(20, &[]), 0);
+    client.record_naming(&0, &OLD, None, at(10));
+    assert!(proves(&client, 20));
+}
+
+#[test]
+fn checkpoint_of_an_idle_master_moves_to_its_latest_listing() {
+    let mut client = connected(3, &[101]);
+    client.record_listing(&listing(10, &[(101, 7)]), 7);
+    client.record_listing(&listing(20, &[(101, 7)]), 7);
+
+    client.record_listing(&listing(30, &[(101, 8)]), 8);
+    assert!(proves(&client, 20) && !proves(&client, 21));
+}
+
+#[test]
+fn late_reply_of_a_sentinel_does_not_replace_a_newer_one() {
+    let mut client = Succession::default();
+    client.record_naming(&0, &101, None, at(20));
+    client.record_naming(&0, &OLD, None, at(10));
+
+    client.follow(vec![101], 1, at(20));
+    assert!(client.may_get_marker(&Protections::default()));
+}
+
+#[test]
+fn second_reply_for_the_same_instant_is_not_late() {
+    let mut client = connected(3, &[]);
+    client.record_naming(&0, &OLD, None, at(10));
+    client.record_naming(&0, &OLD, Some(vec![101]), at(10));
+    assert_eq!(client.replicas(), [101]);
+}
+
+#[test]
+fn sentinel_keeps_its_list_only_while_it_names_the_same_master() {
+    for (master, replicas) in [(OLD, &REPLICAS[..]), (REPLICAS[0], &[])] {
+        let mut client = Succession::default();
+        client.record_naming(&0, &OLD, Some(REPLICAS.to_vec()), at(0));
+        client.record_naming(&0, &master, None, at(10));
+
+        client.follow(vec![master], 3, at(10));
+        assert_eq!(client.replicas(), replicas, "{master}");
+    }
+}
+
+#[test]
+fn replicas_come_only_from_the_lists_for_our_master() {
+    let mut client = Succession::default();
+    client.record_naming(&0, &OLD, None, at(0));
+    client.record_naming(&1, &200, Some(vec![201]), at(0));
+    client.record_naming(&2, &OLD, Some(vec![101]), at(0));
+
+    client.follow(vec![OLD], 3, at(0));
+    assert_eq!(client.replicas(), [101]);
+}
+
+#[test]
+fn list_for_an_alias_counts_once_that_is_known() {
+    let mut client = connected(3, &[]);
+    client.record_naming(&0, &ALIAS, Some(vec![101]), at(10));
+    assert!(client.replicas().is_empty());
+
+    client.record_aliases(&OLD, vec![ALIAS]);
+    assert_eq!(client.replicas(), [101]);
+}
+
+#[test]
+fn replica_stays_known_until_every_sentinel_has_sent_a_list() {
+    let mut client = Succession::default();
+    client.follow(vec![OLD], 3, at(0));
+    client.record_listing(&listing(10, &[(101, 0)]), 0);
+
+    for sentinel in 0..3 {
+        assert_eq!(client.replicas(), [101]);
+        client.record_naming(&sentinel, &OLD, Some(Vec::new()), at(20));
+    }
+    assert!(client.replicas().is_empty());
+}
+
+#[test]
+fn replica_stays_known_if_it_was_listed_after_the_sentinels_were_asked() {
+    for times in [[10, 30], [30, 10]] {
+        let mut client = connected(1, &[]);
+        for millis in times {
+            client.record_listing(&listing(millis, &[(101, 0)]), 0);
+        }
+
+        client.record_naming(&0, &OLD, Some(Vec::new()), at(20));
+        assert_eq!(client.replicas(), [101], "{times:?}");
+    }
+}
+
+#[test]
+fn listed_replicas_do_not_stand_in_for_a_missing_one() {
+    let mut client = connected(3, &[101, 102, 103]);
+    client.record_listing(&listing(10, &[(101, 0), (102, 0)]), 0);
+    assert!(client.misses_replica());
+}
+
+#[test]
+fn master_is_not_missed_among_its_own_replicas() {
+    for address in [OLD, ALIAS] {
+        let mut client = connected(3, &[address]);
+        client.record_aliases(&OLD, vec![ALIAS]);
+        client.record_listing(&listing(10, &[]), 0);
+        assert!(!client.misses_replica(), "{address}");
+    }
+}
+
+#[test]
+fn replicas_prove_nothing_if_there_are_too_many_to_track() {
+    for (count, is_proven) in [(MAX_REPLICAS, true), (MAX_REPLICAS + 1, false)] {
+        let mut client = connected(3, &[]);
+        for (millis, offset) in [(10, 7), (20, 8)] {
+            let replicas: Vec<_> = (0..OLD).take(count).map(|address| (address, offset)).collect();
+            client.record_listing(&listing(millis, &replicas), offset);
+        }
+        assert_eq!(proves(&client, 10), is_proven, "{count}");
+    }
 }
 
 /// The old master and its client are on one side. Each replica and each sentinel is on either.

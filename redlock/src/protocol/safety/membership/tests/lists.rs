@@ -81,6 +81,24 @@ fn roster_of_another_fleet_excludes_no_server() {
 }
 
 #[test]
+fn only_an_open_change_of_our_own_set_puts_the_added_server_outside() {
+    let settled = NodeSetConfig { nodes: 4, quorum: 3, ..NEXT };
+    let open = settled.at(Stage::Open { nodes: 3, quorum: 2 });
+    let later = NodeSetConfig { epoch: 2, nodes: 5, ..settled }.at(Stage::Open { nodes: 4, quorum: 3 });
+
+    for (case, config, fleet, is_outside) in [
+        ("open change", open, OURS.fleet, true),
+        ("settled change", settled, OURS.fleet, false),
+        ("change of a later set", later, OURS.fleet, false),
+        ("roster of another fleet", open, FOREIGN.fleet, false),
+    ] {
+        let mut list = List::of(&[1, 2, 3, 4].map(|server| admitted(server, config)), ABC);
+        list.copies[3] = copy_in(fleet, "set 0 3 a b c\nset 1 4 a b c d");
+        assert_eq!(list.entries()[3].is_outside(OURS.fleet, 0), is_outside, "{case}");
+    }
+}
+
+#[test]
 fn mixed_list_writes_no_marker() {
     let judgement = List::with_third(admitted(3, FOREIGN), ABZ).judge();
     assert_eq!(judgement.mixed, Some(2));

@@ -126,6 +126,25 @@ fn clock_is_far_ahead_only_of_a_quorum_and_before_admission() {
 }
 
 #[test]
+fn clock_that_is_ahead_of_only_half_the_nodes_is_not_far_ahead() {
+    const AHEAD: i64 = 100 * SECOND as i64;
+    let guard = RestartGuard { quorum: majority(4), ..guard() };
+
+    assert!(!guard.is_far_ahead(EMPTY, AHEAD, [0, 0, AHEAD, AHEAD].into_iter(), 0));
+    assert!(guard.is_far_ahead(EMPTY, AHEAD, [0, 0, 0, AHEAD].into_iter(), 0));
+}
+
+#[test]
+fn clock_within_twice_max_ttl_of_our_wall_clock_is_not_far_ahead() {
+    const AHEAD: i64 = 100 * SECOND as i64;
+    const LIMIT: i64 = 60 * SECOND as i64;
+    let is_far_ahead = |wall| guard().is_far_ahead(EMPTY, AHEAD, [0, 0].into_iter(), wall);
+
+    assert!(!is_far_ahead(AHEAD - LIMIT));
+    assert!(is_far_ahead(AHEAD - LIMIT - 1));
+}
+
+#[test]
 fn only_a_lower_floor_of_an_admitted_node_is_raised() {
     let request = RestartGuard::raise_floor(admitted(1, OURS), FLOOR + 1).unwrap();
     assert_eq!(request.mark, Mark::Raise { floor: FLOOR + 1 });
