@@ -223,25 +223,23 @@ impl<A: Clone + PartialEq> Succession<A> {
     fn adopt_lists(&mut self) {
         let Some(master) = &mut self.master else { return };
 
-        let mut times = Vec::new();
-        for naming in &self.namings {
-            let Some((replicas, listed_at)) = &naming.replicas else { continue };
-            if !master.addresses.contains(&naming.master) {
-                continue;
-            }
+        let namings = self.namings.iter().filter(|naming| master.addresses.contains(&naming.master));
+        let lists: Vec<_> = namings.filter_map(|naming| naming.replicas.as_ref()).collect();
 
-            times.push(*listed_at);
+        // A replica that is in no sentinel's latest list cannot be promoted. Drop those first,
+        // because a full table would have no room for the listed ones.
+        if lists.len() >= self.sentinels
+            && let Some(oldest) = lists.iter().map(|&&(_, listed_at)| listed_at).min()
+        {
+            let is_listed = |address: &A| lists.iter().any(|(replicas, _)| replicas.contains(address));
+            master.replicas.retain(|replica| replica.listed_at >= oldest || is_listed(&replica.address));
+        }
+
+        for (replicas, listed_at) in lists {
             master.has_sentinels_list = true;
             for replica in replicas {
                 master.remember(replica, *listed_at);
             }
-        }
-
-        // A replica that is in no sentinel's latest list cannot be promoted.
-        if times.len() >= self.sentinels
-            && let Some(&oldest) = times.iter().min()
-        {
-            master.replicas.retain(|replica| replica.listed_at >= oldest);
         }
     }
 

@@ -60,6 +60,38 @@ fn sentinel_that_uses_an_alias_counts_once_that_is_known() {
 }
 
 #[test]
+fn listed_replica_is_kept_when_it_replaces_too_many_others() {
+    let too_many = Vec::from_iter(0..=MAX_REPLICAS as u8);
+    let mut client = connected(1, &too_many);
+    client.record_naming(&0, &OLD, Some(vec![101]), at(10));
+    client.record_listing(&listing(20, &[]), 0);
+
+    assert_eq!(client.replicas(), [101]);
+    assert!(!proves(&client, 20));
+}
+
+#[test]
+fn replica_keeps_its_lookup_while_any_sentinel_lists_it() {
+    let mut client = connected(2, &[101]);
+    client.record_lookup(&101, vec![111]);
+    client.record_naming(&1, &OLD, Some(Vec::new()), at(10));
+    client.record_naming(&0, &OLD, Some(vec![101]), at(10));
+
+    client.record_listing(&listing(20, &[(111, 7)]), 7);
+    client.record_listing(&listing(30, &[(111, 9)]), 9);
+    assert!(proves(&client, 20));
+}
+
+#[test]
+fn list_does_not_drop_a_replica_that_the_master_had_at_the_same_time() {
+    let mut client = connected(1, &[]);
+    client.record_listing(&listing(10, &[(101, 0)]), 0);
+    client.record_naming(&0, &OLD, Some(Vec::new()), at(10));
+
+    assert_eq!(client.replicas(), [101]);
+}
+
+#[test]
 fn master_without_replicas_needs_no_sentinel() {
     let mut client = connected(3, &[]);
     client.record_listing(&listing(10, &[]), 0);
