@@ -211,8 +211,7 @@ impl<'a> Member<'a> {
     }
 
     fn detail(&self, name: &str) -> Option<&'a str> {
-        let (pairs, _) = self.details.as_chunks();
-        pairs.iter().find(|[key, _]| *key == name).map(|&[_, value]| value)
+        reply::value_of(&self.details, name)
     }
 
     /// The host at which clients reach this member.

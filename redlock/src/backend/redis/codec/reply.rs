@@ -405,6 +405,12 @@ pub(crate) fn texts(frame: &Resp3Frame) -> Option<Vec<&str>> {
     Some(data.iter().map(|item| text(item).unwrap_or_default()).collect())
 }
 
+/// Looks up `name` in a flat list of alternating names and values.
+pub(crate) fn value_of<'a>(fields: &[&'a str], name: &str) -> Option<&'a str> {
+    let (pairs, _) = fields.as_chunks();
+    pairs.iter().find(|[key, _]| *key == name).map(|&[_, value]| value)
+}
+
 /// Returns the text of an error reply, or `None` for any other reply.
 #[inline]
 pub(crate) fn error(frame: &Resp3Frame) -> Option<String> {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 
-use super::listing::{read_info, value_of};
+use super::listing::read_info;
 use super::{Replies, WaitFor, endpoint, query_all};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
-use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::{NodeState, Session};

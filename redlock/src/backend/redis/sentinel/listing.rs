@@ -8,7 +8,7 @@ use fred::types::Value;
 use super::endpoint;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::server_reads::info_text;
 use crate::backend::redis::transport::connection::Connection;
@@ -107,12 +107,6 @@ impl MonitoredReplica {
 /// The number of replicas that a sentinel knows, from its description of their master.
 pub(super) fn count_of_replicas(description: &Resp3Frame) -> Option<usize> {
     value_of(&reply::texts(description)?, "num-slaves")?.parse().ok()
-}
-
-/// Looks up `name` in a sentinel's flat list of alternating names and values.
-pub(super) fn value_of<'a>(fields: &[&'a str], name: &str) -> Option<&'a str> {
-    let (pairs, _) = fields.as_chunks();
-    pairs.iter().find(|[key, _]| *key == name).map(|&[_, value]| value)
 }
 
 fn number(text: Option<&str>) -> Option<u64> {

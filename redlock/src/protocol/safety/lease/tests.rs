@@ -71,6 +71,15 @@ fn renew(lease: &mut LeaseMachine, millis: u64) -> Extension {
     extension
 }
 
+/// A delivered lease after these events at time 0.
+fn after(terms: Terms, events: &[Event]) -> LeaseMachine {
+    let mut lease = granted(terms, true, 0);
+    for &event in [Event::Deliver].iter().chain(events) {
+        let _ = lease.handle(event, at(0));
+    }
+    lease
+}
+
 /// Whether these events at time 0 release the keys.
 fn releases(terms: Terms, events: &[Event]) -> bool {
     let mut lease = granted(terms, true, 0);

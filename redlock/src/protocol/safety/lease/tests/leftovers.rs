@@ -5,15 +5,6 @@ use super::*;
 const DELAYED: Terms = Terms { takeover_delay: Duration::from_secs(3), ..PLAIN };
 const ABANDON: Event = Event::AbandonStep(Duration::from_secs(2));
 
-/// A delivered lease after these events at time 0.
-fn after(terms: Terms, events: &[Event]) -> LeaseMachine {
-    let mut lease = granted(terms, true, 0);
-    for &event in [Event::Deliver].iter().chain(events) {
-        let _ = lease.handle(event, at(0));
-    }
-    lease
-}
-
 fn drop_releases(mut lease: LeaseMachine, millis: u64) -> bool {
     !lease.handle(Event::Drop, at(millis)).requests.is_empty()
 }

@@ -18,13 +18,6 @@ fn with(reports: &[Report]) -> LeaseMachine {
     lease
 }
 
-/// A delivered lease after this event at time 0.
-fn after_event(event: Event) -> LeaseMachine {
-    let mut lease = delivered(PLAIN);
-    let _ = lease.handle(event, at(0));
-    lease
-}
-
 fn step(lease: &mut LeaseMachine, from: u64, until: u64) -> Result<(), StepError> {
     let request = StepRequest { longest: at(until).saturating_since(at(from)), has_token: true };
     lease.begin_step(0, request, at(until), at(from))
@@ -291,13 +284,13 @@ fn shutdown_is_recorded_as_a_request_to_step_down() {
 
 #[test]
 fn shutdown_ends_the_handoffs() {
-    let mut lease = after_event(Event::Shutdown);
+    let mut lease = after(PLAIN, &[Event::Shutdown]);
     assert_eq!(lease.handle(Event::Offer { hold: 0 }, at(0)).outcome, Outcome::Refused);
 }
 
 #[test]
 fn refused_step_names_the_loss() {
-    let mut lease = after_event(Event::Lose(LostReason::Missing));
+    let mut lease = after(PLAIN, &[Event::Lose(LostReason::Missing)]);
     assert_eq!(step(&mut lease, 0, 1), Err(StepError::Lost(LostReason::Missing)));
 }
 
@@ -357,7 +350,7 @@ fn grace_begins_at_the_earlier_of_request_and_stall() {
 
 #[test]
 fn released_hold_is_not_cancelled_for_lack_of_validity() {
-    assert_eq!(supervise(&after_event(Event::Drop), MARGIN), Check::RepeatAt(Instant::NEVER));
+    assert_eq!(supervise(&after(PLAIN, &[Event::Drop]), MARGIN), Check::RepeatAt(Instant::NEVER));
 }
 
 #[test]
@@ -376,7 +369,7 @@ fn switch_for_stopping_in_time_affects_only_leaders() {
 
 #[test]
 fn work_that_is_cancelled_for_a_loss_counts_as_interrupted() {
-    let mut lease = after_event(Event::Lose(LostReason::Revoked));
+    let mut lease = after(PLAIN, &[Event::Lose(LostReason::Revoked)]);
     assert!(!lease.is_interrupted());
 
     let _ = lease.handle(Event::Supervise, at(0));
@@ -396,7 +389,7 @@ fn hold_does_not_end_plainly_once_anything_is_known_about_its_work() {
     assert!(!with(&[Report::Leads]).ends_plainly(at(0)));
 
     for event in [Event::AbandonStep(SECOND), Event::CutShort, Event::LetExpire] {
-        assert!(!after_event(event).ends_plainly(at(0)), "{event:?}");
+        assert!(!after(PLAIN, &[event]).ends_plainly(at(0)), "{event:?}");
     }
 }
 
@@ -417,7 +410,7 @@ fn giving_up_is_reported_only_once() {
 
 #[test]
 fn work_that_is_cut_short_in_an_outage_is_forced() {
-    let mut lease = after_event(Event::RenewalFailed);
+    let mut lease = after(PLAIN, &[Event::RenewalFailed]);
     let _ = lease.handle(Event::CutShort, at(0));
 
     assert_eq!(verdict(lease, false, 0), FORCED);
@@ -425,7 +418,7 @@ fn work_that_is_cut_short_in_an_outage_is_forced() {
 
 #[test]
 fn work_that_obeys_a_warning_in_an_outage_is_forced() {
-    let mut lease = after_event(Event::RenewalFailed);
+    let mut lease = after(PLAIN, &[Event::RenewalFailed]);
     lease.report(0, Report::ToldOfRisk, at(6_000));
 
     assert_eq!(verdict(lease, false, 6_000), FORCED);
@@ -433,7 +426,7 @@ fn work_that_obeys_a_warning_in_an_outage_is_forced() {
 
 #[test]
 fn guard_that_merely_ends_in_an_outage_is_not_forced() {
-    let mut lease = after_event(Event::RenewalFailed);
+    let mut lease = after(PLAIN, &[Event::RenewalFailed]);
     let _ = lease.handle(Event::DelayRelease, at(0));
 
     assert_eq!(lease.work(0).verdict(), Some(Verdict::Voluntary));
@@ -489,7 +482,7 @@ fn delayed_release_needs_no_heartbeats() {
 #[test]
 fn tokens_are_refused_after_a_loss_or_a_stall() {
     for event in [Event::Lose(LostReason::Missing), Event::Stall] {
-        assert!(!after_event(event).admits_work(0, at(0)), "{event:?}");
+        assert!(!after(PLAIN, &[event]).admits_work(0, at(0)), "{event:?}");
     }
 }
 
