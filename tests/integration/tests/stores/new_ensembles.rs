@@ -61,8 +61,10 @@ fn new_client_waits_for_the_holders_of_an_emptied_store(layout: Layout) {
     let holder = store.builder(SHORT_TTL).init_blocking().unwrap();
     let guard = holder.lock("job").renew_at_most(Duration::from_millis(1)).acquire().unwrap();
 
-    store.servers.flush().unwrap();
+    // The holder can reconnect and begin the quarantine before `restart` has returned.
+    store.servers.erase_all().unwrap();
     let emptied_at = Instant::now();
+    store.servers.restart().unwrap();
 
     let _next = store.client(SHORT_TTL).lock("job").acquire().unwrap();
     assert!(!guard.is_valid());
