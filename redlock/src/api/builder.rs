@@ -324,6 +324,9 @@ impl LocksBuilder {
     /// This suits tools that are given only a list of URLs; services should set the value
     /// explicitly. A later call to `max_ttl` undoes this one.
     ///
+    /// Only Redis and memcached store the value. In a list with other stores too, connecting waits
+    /// until one of them has shown it, or all of them have replied or failed.
+    ///
     /// If all nodes restart, they forget the value, and the next client that uses this option
     /// assumes 30 s. To stay safe, a lock with a longer TTL is valid for only 30 s at a time, and
     /// is renewed accordingly. The nodes still keep it for its whole TTL. The first such lock logs
@@ -526,7 +529,8 @@ impl LocksBuilder {
     /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for
     /// at most two seconds, and the missing nodes are retried in the background. Until a quorum is
     /// available, acquiring waits as long as its limits allow. `build` still waits for an address
-    /// that the other nodes do not recognise as a member of their fleet.
+    /// that the other nodes do not recognise as a member of their fleet, and for the node from
+    /// which it must [read `maxExpiration`](Self::max_ttl_from_nodes).
     ///
     /// If two host names resolve to the same server, the DNS record of one of them may be stale
     /// after a restart. Startup then retries for a minute before it fails with

@@ -42,7 +42,8 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Probes {
 /// Probes every node. Returns when all have replied or failed, or shortly after a quorum of
 /// admitted (not quarantined) nodes has replied. If a quorum has replied but too few of them are
 /// admitted, it waits longer. With `needs_no_quorum`, the limit is two seconds. In every case it
-/// also waits for [suspect](membership::is_suspect) addresses.
+/// also waits for [suspect](membership::is_suspect) addresses, and with `reads_max_ttl` for a node
+/// that may be the only one to store `maxExpiration`.
 ///
 /// Also returns the status that each node had when it replied, because its server may be replaced
 /// while startup waits for the other nodes.
@@ -51,6 +52,7 @@ pub(crate) fn probe_quorum<'a>(
     nodes: &'a [Arc<dyn Node>],
     quorum: Quorum,
     needs_no_quorum: bool,
+    reads_max_ttl: bool,
 ) -> BoxFuture<'a, (Probes, Vec<MemoryStatus>)> {
     Box::pin(async move {
         let started = env.now();
@@ -91,7 +93,7 @@ pub(crate) fn probe_quorum<'a>(
         // Wait for addresses that the roster does not list. One of them may belong to another
         // fleet, in which case the client must not start.
         let deadline = started.saturating_add(QUORUM_WAIT);
-        while awaits_suspect(nodes, &replies) {
+        while awaits_suspect(nodes, &replies) || (reads_max_ttl && awaits_marker(nodes, &replies)) {
             let Some((index, reply)) = before(env, Some(deadline), probes.next()).await.flatten() else {
                 break;
             };
@@ -145,13 +147,34 @@ fn awaits_suspect(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError
     let list: Vec<_> = nodes.iter().map(|node| node.address()).collect();
 
     for (node, reply) in nodes.iter().zip(replies) {
-        let is_pending = *reply == Err(no_reply_yet(&**node));
-        if is_pending && rosters(replies).any(|roster| membership::is_suspect(node.address(), &list, &roster))
-        {
+        let is_suspect = |roster| membership::is_suspect(node.address(), &list, &roster);
+        if is_pending(&**node, reply) && rosters(replies).any(is_suspect) {
             return true;
         }
     }
     false
+}
+
+/// Whether a pending node may have the only marker, in a list with nodes that keep none.
+///
+/// Such nodes can form a quorum without it. The client would then time their quarantine by the
+/// default `maxExpiration`, while holders rely on the longer one in that marker.
+fn awaits_marker(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError>]) -> bool {
+    let mut has_unguarded = false;
+    let mut has_pending = false;
+    for (node, reply) in nodes.iter().zip(replies) {
+        match node.memory_status() {
+            MemoryStatus::Marked(_) => return false,
+            MemoryStatus::Unguarded => has_unguarded = true,
+            MemoryStatus::Unknown | MemoryStatus::Unmarked(_) => has_pending |= is_pending(&**node, reply),
+        }
+    }
+
+    has_unguarded && has_pending
+}
+
+fn is_pending(node: &dyn Node, reply: &Result<Identity, NodeError>) -> bool {
+    *reply == Err(no_reply_yet(node))
 }
 
 /// The valid rosters in these replies.

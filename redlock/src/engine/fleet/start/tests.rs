@@ -76,6 +76,41 @@ fn start_needs_only_a_quorum() {
     assert!(took < Duration::from_millis(50), "{took:?}");
 }
 
+const LATE: Duration = Duration::from_secs(1);
+
+/// One node that stores a `maxExpiration` of 300 s and replies late, and two that keep no marker.
+fn world_with_one_late_marker() -> World {
+    let world = World::of(3, |address, env| match &*address {
+        "node-0" => MemoryNode::guarded(address, env, Protections::default()),
+        _ => MemoryNode::new(address, env),
+    });
+    let builder = world.servers.iter().cloned().fold(world.builder_of(0..0), LocksBuilder::node);
+    world.sim.block_on(builder.max_ttl(Duration::from_secs(300)).init()).unwrap();
+
+    world.links[0].set(Fault::delay(LATE, Duration::ZERO));
+    world
+}
+
+#[test]
+fn start_waits_for_the_only_node_that_stores_max_ttl() {
+    let world = world_with_one_late_marker();
+
+    let locks = world.sim.block_on(world.builder().max_ttl_from_nodes().build()).unwrap();
+
+    assert_eq!(locks.max_ttl(), Duration::from_secs(300));
+}
+
+#[test]
+fn start_with_a_stated_max_ttl_waits_for_no_marker() {
+    let world = world_with_one_late_marker();
+    let started = world.sim.now();
+
+    world.sim.block_on(world.builder().max_ttl(Duration::from_secs(300)).build()).unwrap();
+
+    let took = world.sim.now().saturating_since(started);
+    assert!(took < LATE, "{took:?}");
+}
+
 #[test]
 fn latecomer_votes_after_validation() {
     let world = World::new(3);
