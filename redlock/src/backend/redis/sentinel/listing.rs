@@ -109,6 +109,13 @@ pub(super) fn count_of_replicas(description: &Resp3Frame) -> Option<usize> {
     value_of(&reply::texts(description)?, "num-slaves")?.parse().ok()
 }
 
+/// The number of backup clients in a reply to `SENTINEL REPLICAS`. A sentinel permanently counts
+/// each as a replica, but can never promote it, because its port is 0.
+pub(super) fn count_of_backups(replicas: &Resp3Frame) -> usize {
+    let Resp3Frame::Array { data, .. } = replicas else { return 0 };
+    data.iter().filter_map(reply::texts).filter(|fields| value_of(fields, "port") == Some("0")).count()
+}
+
 fn number(text: Option<&str>) -> Option<u64> {
     text?.parse().ok()
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{NodeMonitor, new_incarnation};
 use crate::engine::fleet::voting::restart_guard::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
+use crate::node::{Cause, NodeError};
 use crate::protocol::safety::membership::{self, Judgement};
 use crate::protocol::safety::restart::{Action, ConfigMismatch, NodeTiming, ObservedNode, RestartGuard};
 use crate::protocol::{NodeMask, Trust};
@@ -71,11 +72,22 @@ impl NodeMonitor<'_> {
             }
         }
 
-        for error in self.driver.mark(requests, timeout).await {
-            events::marker_not_changed(&error);
+        let errors = self.driver.mark(requests, timeout).await;
+        for error in &errors {
+            events::marker_not_changed(error);
             readmitted.retain(|&node| self.driver.addresses[node] != error.node);
         }
         self.restart_guard.state().readmitted.append(&mut readmitted);
+        self.record_waits_for_sentinels(&errors);
+    }
+
+    /// Records the nodes that cannot get a marker yet, so that reports can say why.
+    fn record_waits_for_sentinels(&self, errors: &[NodeError]) {
+        let mut state = self.restart_guard.state();
+        for (record, address) in state.nodes.iter_mut().zip(self.driver.addresses.iter()) {
+            let error = errors.iter().find(|error| error.node == *address);
+            record.awaits_sentinels = error.filter(|error| error.cause == Cause::TooFewSentinels).cloned();
+        }
     }
 
     /// Logs the state of each node, and returns the changes of markers that are due.

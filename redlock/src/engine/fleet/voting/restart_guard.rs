@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use crate::engine::settings::Settings;
 use crate::env::{Env, MutexGuard, lock, wall_offset};
 use crate::id::{Incarnation, Instant, MemoryStatus};
-use crate::node::Node;
+use crate::node::{Node, NodeError};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
 use crate::protocol::safety::verdict::Verdicts;
@@ -72,6 +72,8 @@ pub(crate) struct NodeRecord {
     pub(crate) logged: Option<LoggedState>,
     /// When the last logged jump of its clock was noticed.
     pub(crate) moved: Option<Instant>,
+    /// The error of the latest attempt to give it a marker, if too few sentinels had named it.
+    pub(crate) awaits_sentinels: Option<NodeError>,
 }
 
 /// A node's state, as reported in the log. It includes the incarnation, so that a second quarantine

@@ -1,6 +1,9 @@
 //! A lock needs proof that its master has no successor. Most locks here have the longest TTL, so
 //! each needs a proof that is newer than its request.
 
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use redlock::AcquireError;
 
 use super::switchover::{await_replicas, slow_sentinels};
@@ -122,6 +125,24 @@ fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
 }
 
 #[test]
+fn backup_that_the_sentinels_remember_keeps_the_proof_by_replicas() {
+    let group = slow_sentinels();
+    let mut backup = TcpStream::connect(group.server(0).address()).unwrap();
+    backup.write_all(b"SYNC\r\n").unwrap();
+    eventually("the sentinels list the backup", || {
+        (0..3).all(|index| {
+            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
+            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == 3)
+        })
+    });
+    drop(backup);
+
+    let locks = guarded(by_sentinels(&group));
+    kill_sentinels(&group, 3);
+    assert_grants_and_renews(&locks);
+}
+
+#[test]
 fn master_without_replicas_needs_no_sentinel() {
     let group = slow_sentinels();
     let master = RedisServer::start().unwrap();
@@ -183,6 +204,9 @@ fn quarantine_begins_only_once_most_sentinels_name_the_master() {
     eventually("the error names the cause", || {
         let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
         error.to_string().contains("more than half of the listed sentinels")
+    });
+    eventually("the report names the cause", || {
+        block_on(locks.preflight()).readiness().to_string().contains("more than half of the listed sentinels")
     });
     assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
 

@@ -88,6 +88,8 @@ impl RestartGuardState {
                 // The quarantine lasts until the clock is corrected.
                 let reason = Rejection::ClockTooFar(lead);
                 ObstacleKind::Failed(rejection::error(reason, Purpose::Vote, index, nodes, Some(self)))
+            } else if let Some(error) = self.awaits_sentinels(index, status) {
+                ObstacleKind::Failed(error)
             } else if let Some(kind) = ObstacleKind::of_marker(status, time) {
                 kind
             } else if status == MemoryStatus::Unknown {
@@ -101,6 +103,12 @@ impl RestartGuardState {
             obstacles.push(Obstacle { node: address, kind });
         }
         obstacles
+    }
+
+    /// The reason why a master still has no marker, if its sentinels have yet to name it.
+    fn awaits_sentinels(&self, index: usize, status: MemoryStatus) -> Option<NodeError> {
+        let MemoryStatus::Unmarked(_) = status else { return None };
+        self.state().nodes[index].awaits_sentinels.clone()
     }
 
     /// Checks whether a grant from this node would count, by validating a made-up one. `counted`
