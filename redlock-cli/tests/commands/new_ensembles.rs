@@ -28,7 +28,7 @@ fn commands_show_each_state_until_init(layout: Layout) {
     // No reader starts the quarantine, so the store stays new.
     let doctor = run(&["doctor", "--json", "--ignore", "single-server"]).exits(0);
     assert!(codes(&doctor).contains(&"new-node".to_owned()), "{doctor}");
-    run(&["list"]).exits(69);
+    run(&["list"]).exits(69).reports("run `redlock wait`");
     let status = run(&["status", "--json", "job"]);
     assert_eq!(status.json()["locks"][0]["state"], "unknown", "{status}");
     assert_eq!(state(&run(&["status", "--json"])), "new");
@@ -56,6 +56,7 @@ fn wait_returns_when_a_new_client_can_lock(layout: Layout) {
     let (_servers, urls) = start_empty(layout);
 
     finish(quick(&urls, &["wait"])).exits(0).reports("in quarantine").prints("Every node can grant");
+    finish(quick(&urls, &["list"])).exits(0);
     finish(quick(&urls, &["run", "-n", "job", "--", "true"])).exits(0);
 }
 

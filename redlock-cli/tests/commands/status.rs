@@ -47,6 +47,21 @@ fn holder_is_shown_with_one_server_down() {
 }
 
 #[test]
+fn missing_lock_is_unknown_on_servers_that_evict() {
+    let fleet = fleet(3);
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
+    let _guard = locks.lock("held").acquire().unwrap();
+    for server in &fleet {
+        server.command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
+        server.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    }
+
+    status(&fleet, &["a"]).exits(69).prints("a: unknown").prints("allkeys-lru");
+    status(&fleet, &["held"]).exits(0).prints("held: held by");
+    status(&fleet, &["--allow-eviction", "a"]).exits(0).prints("a: free\n");
+}
+
+#[test]
 fn a_node_that_hangs_is_shown_as_not_reached() {
     let fleet = fleet(3);
     fleet.server(1).pause().unwrap();

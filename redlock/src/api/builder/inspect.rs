@@ -164,6 +164,7 @@ impl LocksBuilder {
         let mut report =
             preflight::run_for_client(&driver.env, &examined, identities.clone(), criteria, Depth::Readiness)
                 .await;
+        driver.note_eviction_unvetted(&report, criteria);
 
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let (locks, periods) =

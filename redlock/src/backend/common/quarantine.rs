@@ -98,8 +98,13 @@ impl Quarantine {
         let Some(left) = self.left() else { return Ok(()) };
 
         let seconds = left.as_millis().div_ceil(1_000);
-        let detail =
+        let mut detail =
             format!("it is new or has lost its data, so its holders are unknown for another {seconds} s");
+
+        // A reader cannot create the id, or store its age.
+        if self.needs_old_id {
+            detail += "; if no client takes locks, run `redlock wait` to end the quarantine";
+        }
         Err(Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::Quarantined))
     }
 }

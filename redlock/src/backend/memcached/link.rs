@@ -22,7 +22,7 @@ use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
 use crate::backend::common::silence::until_silent;
 use crate::env::random_number;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::balancer::Destination;
 
 /// The name of this connection step in timeout messages.
@@ -289,7 +289,7 @@ fn update_clock(
             "it took {round_trip:.1?} to report its time, which is too slow to read its clock to \
              within half a second"
         );
-        return Err(Failure::new(NodeErrorKind::Unreachable, detail).into());
+        return Err(Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent).into());
     }
 
     shard.clock().begin(process, shown, exchange.sent, exchange.received);

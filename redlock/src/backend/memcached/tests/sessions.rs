@@ -19,7 +19,11 @@ async fn slow_first_reading_of_the_clock_is_refused() {
     let fixture = Fixture::start(|config| config).await;
     fixture.server().hook = Some(Box::new(|server, _| server.env.advance(SECOND)));
 
-    assert!(fixture.probe().await.unwrap_err().detail.contains("to report its time"));
+    let error = fixture.probe().await.unwrap_err();
+    assert!(error.detail.contains("to report its time"));
+
+    let finding = crate::node::Finding::unreachable(error);
+    assert!(finding.advice().unwrap().contains("frozen or overloaded"), "{finding}");
 }
 
 #[tokio::test]

@@ -40,6 +40,14 @@ impl Driver {
         }
     }
 
+    /// Records the servers that evict keys for a single inspection, which vets no server.
+    pub(crate) fn note_eviction_unvetted(&self, report: &Report, criteria: Criteria) {
+        for (index, node) in self.nodes.iter().enumerate() {
+            let finding = report.eviction(node.address());
+            self.checks.record_eviction(index, finding, self.env.now(), criteria.longest_lock());
+        }
+    }
+
     /// Repeats the checks of a node for as long as it evicts, because not every client has regular
     /// checks.
     pub(super) async fn watch_eviction(&self, node: usize, criteria: Option<Criteria>) -> ! {
