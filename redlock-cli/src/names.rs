@@ -9,20 +9,21 @@ use crate::log;
 
 /// Fails if a job with this name would probably not exclude its other runs.
 pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
-    let text = String::from_utf8_lossy(name.as_bytes());
     if let Some(damage) = name.likely_mistake() {
         return Err(CliError::Usage(format!(
-            "the name {text:?} {damage}, so this job would not exclude those with the intended name. Correcting \
-             it moves the lock, so stop every client that has this setting first"
+            "{} {damage}, so this job would not exclude those with the intended name. Correcting it moves the \
+             lock, so stop every client that has this setting first",
+            mention(name)
         )));
     }
 
     // Never resolve the name as a path. That would move the lock, and differ between machines.
-    if text.starts_with("./") || text.starts_with("../") {
+    if name.as_bytes().starts_with(b"./") || name.as_bytes().starts_with(b"../") {
         return Err(CliError::Usage(format!(
-            "the name {text:?} is a relative path, but names are compared as text, so this job would not exclude \
-             one that spells the path differently. Use a fixed name or an absolute path. That moves the lock, so \
-             stop every client that has this setting first"
+            "{} is a relative path, but names are compared as text, so this job would not exclude one that \
+             spells the path differently. Use a fixed name or an absolute path. That moves the lock, so stop \
+             every client that has this setting first",
+            mention(name)
         )));
     }
 
@@ -33,9 +34,17 @@ pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
 pub(crate) fn warn_if_damaged(name: &LockName) {
     let Some(damage) = name.likely_mistake() else { return };
 
-    let name = String::from_utf8_lossy(name.as_bytes());
     log::warn(format_args!(
-        "warning: the name {name:?} {damage}; it is used as it is, so clients with the intended name use \
-         another lock"
+        "warning: {} {damage}; it is used as it is, so clients with the intended name use another lock",
+        mention(name)
     ));
+}
+
+/// Refers to a suspicious name in a message, and quotes it unless it may contain a secret.
+fn mention(name: &LockName) -> String {
+    let text = String::from_utf8_lossy(name.as_bytes());
+
+    // A lost line break or quote can join the name with a URL or with the next variable.
+    let may_have_secret = text.contains(['@', '=']) || text.trim().contains(['\n', '\r']);
+    if may_have_secret { "the name".to_owned() } else { format!("the name {text:?}") }
 }

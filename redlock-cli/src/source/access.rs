@@ -181,9 +181,10 @@ fn has_no_login(list: &str) -> bool {
     !list.contains('@')
 }
 
-/// Whether the list has schemes, and all of them mean TLS. Such a scheme ends with an added `s`.
+/// Whether the list has schemes for servers, and all of them mean TLS. Such a scheme ends with an
+/// added `s`.
 fn has_only_tls(list: &str) -> bool {
-    let list = list.to_ascii_lowercase();
+    let list = list.to_ascii_lowercase().replace("file://", "");
     list.contains("://")
         && !list.contains("redis://")
         && list.matches("s://").count() == list.matches("://").count()

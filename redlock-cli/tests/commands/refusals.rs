@@ -312,6 +312,20 @@ fn ca_file_variable_needs_tls_on_every_node() {
     finish(with_ca(redlock(["status", "--nodes", &socket]))).exits(69);
 }
 
+#[test]
+fn ca_file_variable_applies_beside_a_directory() {
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
+    let sandbox = Sandbox::new();
+    let url = server.tls_url().unwrap();
+    let (_, address) = url.split_once('@').unwrap();
+    let list = format!("rediss://{address},{}", sandbox.nodes());
+
+    for mut init in [with_variable(&["init", "--yes"], &list), redlock(["init", "--yes", "--nodes", &list])] {
+        finish(init.env("REDLOCK_CA_FILE", certificates.path("ca.crt"))).exits(0);
+    }
+}
+
 /// Texts that a template or an environment file has damaged, each with a part of its error.
 const DAMAGED: [(&str, &str); 7] = [
     ("app\r", "carriage return"),
@@ -338,6 +352,15 @@ fn damaged_prefix_or_directory_is_refused() {
     }
 
     assert_file_refused(&sandbox, "[lock.file]\nprefix = 'a'\ndirectory = '~/locks'", &["only a shell"]);
+}
+
+#[test]
+#[cfg(feature = "zookeeper")]
+fn damaged_zookeeper_path_is_refused() {
+    for (path, cause) in [("${APP}", "not expanded"), ("apps/$APP", "not expanded"), ("null", "not set")] {
+        let url = format!("zookeeper://127.0.0.1:1/{path}");
+        assert_refused(|subcommand| with_variable(&[subcommand], &url), &["the path", cause, STOP_FIRST]);
+    }
 }
 
 #[test]
@@ -390,6 +413,16 @@ fn job_with_a_damaged_name_is_refused() {
         }
     }
     assert!(!sandbox.path("ran").exists());
+}
+
+#[test]
+fn refused_name_is_not_shown_if_it_may_have_a_secret() {
+    let sandbox = Sandbox::new();
+
+    for name in ["job\nPASSWORD=SECRET", "\"redis://:SECRET@host\"", "./job PASSWORD=SECRET"] {
+        let ran = finish(sandbox.redlock("run", &[&name.replace("SECRET", SECRET), "true"])).exits(64);
+        assert_says(&ran, &["the name", STOP_FIRST]);
+    }
 }
 
 #[test]

@@ -61,7 +61,9 @@ fn read_url(path: &str) -> io::Result<String> {
 
     // Without a scheme, this may be a password file, whose text would be shown as a host name.
     if !url.contains("://") || url.contains(['\n', '\r']) {
-        return Err(io::Error::other("the file must contain one line, with the URL"));
+        return Err(io::Error::other(
+            "the file must contain one line, with the URL and its scheme, such as redis://",
+        ));
     }
     Ok(url.to_owned())
 }

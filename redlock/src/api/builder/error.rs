@@ -125,12 +125,13 @@ pub enum BuildError {
         /// The builder's prefix.
         of_builder: String,
     },
-    /// A prefix or directory looks damaged: it has an unexpanded variable, for example, or a
-    /// carriage return. The client would not exclude those with the intended value.
+    /// A prefix, a directory or the path of a ZooKeeper URL looks damaged: it has an unexpanded
+    /// variable, for example, or a carriage return. The client would not exclude those with the
+    /// intended value.
     #[error("{}", explain_damage(setting, value.as_deref(), problem))]
     #[non_exhaustive]
     DamagedLocation {
-        /// `prefix` or `directory`.
+        /// `prefix`, `directory` or `path`.
         setting: &'static str,
         /// Its value, unless that may contain a secret.
         value: Option<String>,

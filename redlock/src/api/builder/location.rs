@@ -1,4 +1,4 @@
-//! Refuses a prefix or directory that a template, an environment file or a copy has damaged.
+//! Refuses a prefix or path that a template, an environment file or a copy has damaged.
 //!
 //! A client with such a value would not exclude the clients that have the intended one. The value
 //! is never corrected, because running clients may hold locks with it.

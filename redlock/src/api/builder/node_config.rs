@@ -232,8 +232,13 @@ impl NodeConfig {
             Self::File(config) => config.given_directory.to_str(),
             _ => None,
         };
+        let path = match self {
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(config) => config.folder.strip_prefix('/'),
+            _ => None,
+        };
 
-        [("prefix", self.key_prefix()), ("directory", directory)]
+        [("prefix", self.key_prefix()), ("directory", directory), ("path", path)]
             .into_iter()
             .filter_map(|(setting, text)| Some((setting, text?)))
             .collect()

@@ -24,7 +24,7 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 pub struct ZooKeeperConfig {
     pub(crate) members: Vec<Endpoint>,
     /// The path from the URL, below which all znodes are stored. Empty for the root.
-    pub(super) folder: String,
+    pub(crate) folder: String,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) session_timeout: Option<Duration>,

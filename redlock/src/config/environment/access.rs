@@ -73,11 +73,13 @@ pub(super) fn set_ca_file(
     list: &str,
 ) -> Result<(), ConfigError> {
     let Some(path) = non_empty(lookup(CA_FILE)) else { return Ok(()) };
+    let nodes = config.nodes.len();
     let servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
     let with_tls = servers.iter().filter(|server| server.tls.is_some()).count();
+    let without_server = nodes - servers.len();
 
-    // The builder refuses the nodes that stay without TLS.
-    if with_tls == 0 || with_tls != list.matches("://").count() {
+    // The builder refuses the servers that stay without TLS.
+    if with_tls == 0 || with_tls + without_server != list.matches("://").count() {
         return Ok(());
     }
 

@@ -64,6 +64,7 @@ fn other_address_formats_get_the_url_to_write() {
         ] {
             assert!(error.split(' ').any(|word| word == url), "{text}: {error}");
             assert!(!error.contains("hunter2"), "{error}");
+            assert_eq!(error.contains("--password-file"), url.contains("PASSWORD"), "{error}");
         }
     }
 }

@@ -154,7 +154,7 @@ pub enum RedisConfigError {
         reason: String,
     },
     /// The text is an address in the format of another client.
-    #[error("this is {format}, not a URL; write {url}")]
+    #[error("this is {format}, not a URL; write {url}{}", password_hint(url))]
     ForeignFormat {
         /// The name of that format.
         format: &'static str,
@@ -164,5 +164,14 @@ pub enum RedisConfigError {
 }
 
 debug_as_message!(RedisConfigError);
+
+/// The command refuses a password in `--nodes`, so a suggested URL with one needs an alternative.
+fn password_hint(url: &str) -> &'static str {
+    if !url.contains("PASSWORD@") {
+        return "";
+    }
+
+    " (in --nodes, leave the password out, and pass --password-file)"
+}
 
 crate::backend::common::tls_files::impl_from_tls_problem!(RedisConfigError);
