@@ -24,6 +24,7 @@ mod stampede;
 mod without_server;
 
 const SOURCES: &str = concat!(
+    include_str!("../../src/bin/first_leader.rs"),
     include_str!("../../src/bin/first_lock.rs"),
     include_str!("../../../tests/outside/tests/faults.rs"),
     include_str!("guide/child_process.rs"),

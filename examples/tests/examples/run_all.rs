@@ -6,6 +6,7 @@ use std::process::Command;
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer, redis_is_installed};
 use redlock_testkit::child::{Finished, Process};
 use redlock_testkit::markdown;
+use rustix::process::Signal;
 
 use crate::client;
 
@@ -61,6 +62,22 @@ fn first_lock_runs_its_work_and_releases() {
 
     ran.prints_in_order(&["only one process at a time gets here"]);
     assert!(locks.lock("report").try_acquire().unwrap().is_some());
+}
+
+#[test]
+fn first_leader_finishes_its_step_and_hands_over() {
+    let servers = RedisFleet::start(3).unwrap();
+    drop(client(&servers.urls()).init_blocking().unwrap());
+    let start = || Process::start(on_nodes(env!("CARGO_BIN_EXE_first_leader"), &servers.urls().join(",")));
+    let leader = start();
+    leader.wait_for_stdout("starting a job");
+    let standby = start();
+
+    leader.signal(Signal::TERM);
+
+    let stopped = leader.finish().exits(0);
+    assert!(stopped.stdout.ends_with("finished it\n"), "{stopped}");
+    standby.wait_for_stdout("starting a job");
 }
 
 #[test]
