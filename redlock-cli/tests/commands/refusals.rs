@@ -11,7 +11,7 @@ use redlock::testing::servers::{RedisCluster, RedisServer};
 use redlock_testkit::support::{Certificates, steady_cluster};
 
 use crate::support::{
-    AS_CLUSTER, Finished, Process, Sandbox, at, client, config, configured, finish, fleet, redlock,
+    AS_CLUSTER, Finished, Process, Sandbox, at, client, config, configured, file_url, finish, fleet, redlock,
 };
 
 const SECRET: &str = "hunter2";
@@ -308,7 +308,7 @@ fn ca_file_variable_needs_tls_on_every_node() {
     // Nothing crosses a network on the way to a directory or a socket.
     let sandbox = Sandbox::new();
     finish(with_ca(sandbox.run(&JOB[1..]))).exits(0);
-    let socket = format!("unix://{}", sandbox.path("missing").display());
+    let socket = file_url(&sandbox.path("missing")).replacen("file", "unix", 1);
     finish(with_ca(redlock(["status", "--nodes", &socket]))).exits(69);
 }
 

@@ -58,7 +58,12 @@ async fn death_of(pid: u32) -> Result<()> {
 
 /// A command that writes its process id to the file, and then hangs.
 fn sleeper(file: &Path) -> String {
-    format!("sh -c 'echo $$ > {}; exec sleep 600'", file.display())
+    format!(r#"sh -c 'echo $$ > "$0"; exec sleep 600' {}"#, quoted(file))
+}
+
+/// The path as one word of a shell script.
+fn quoted(path: &Path) -> String {
+    format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }
 
 #[tokio::test]
@@ -86,7 +91,7 @@ async fn failed_script_leaves_no_process_and_frees_the_lock() -> Result<()> {
     let locks = support::builder(&servers).build().await?;
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("pid");
-    let script = format!("{} & until [ -s {} ]; do sleep 0.01; done; exit 1", sleeper(&file), file.display());
+    let script = format!("{} & until [ -s {} ]; do sleep 0.01; done; exit 1", sleeper(&file), quoted(&file));
 
     let result = timeout(LIMIT, back_up(&locks, &script)).await?;
     assert_eq!(result.unwrap_err().to_string(), "the backup has failed");

@@ -146,6 +146,7 @@ mod containers {
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh"]);
         command.arg(test.get_program()).args(test.get_args());
+        command.envs(test.get_envs().filter_map(|(name, value)| Some((name, value?))));
         command.env("TMPDIR", disk.path()).env(IS_INSIDE, "1");
         finish(command).exits(0).prints(" 1 passed;");
     }
