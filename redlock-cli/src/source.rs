@@ -312,7 +312,7 @@ impl LockSource {
         }
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            if count_other_max_ttl(locks) >= locks.quorum().size() {
+            if is_max_ttl_outdated(locks) {
                 return;
             }
         }
@@ -335,6 +335,20 @@ impl LockSource {
         ));
         Margins::new(valid, Some(grace)).map_err(CliError::Usage)
     }
+}
+
+/// Whether a quorum stores another longest TTL than this client has. Where stores without markers
+/// could form the rest of a quorum, it is enough that no marker agrees with the client.
+fn is_max_ttl_outdated(locks: &Locks) -> bool {
+    let statuses: Vec<_> = locks.nodes().iter().map(|node| node.memory_status()).collect();
+    let others = count_other_max_ttl(locks);
+    let is_confirmed = statuses.iter().any(|&status| stored_max_ttl(status) == Some(locks.max_ttl()));
+    if others == 0 || is_confirmed {
+        return others >= locks.quorum().size();
+    }
+
+    let unguarded = statuses.iter().filter(|&&status| status == MemoryStatus::Unguarded).count();
+    others + unguarded >= locks.quorum().size()
 }
 
 /// The number of nodes that store another longest TTL than this client has. Sends no request.

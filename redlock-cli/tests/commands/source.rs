@@ -8,7 +8,7 @@ use redlock_testkit::support::steady_sentinels;
 
 use crate::refusals::REFUSED_VARIABLES;
 use crate::support::{
-    Process, Sandbox, assert_no_password, client, eventually, finish, fleet, listed, on, redlock,
+    Process, Sandbox, assert_no_password, client, eventually, file_url, finish, fleet, listed, on, redlock,
 };
 
 #[test]
@@ -131,6 +131,36 @@ fn waiting_run_rereads_a_changed_max_ttl() {
     let waiting = Process::start(listed(&fleet, &["run", "-w", "60", "a", "true"]));
     eventually("the quarantine has begun", || !fleet.server(0).keys().unwrap().is_empty());
     finish(on(&fleet, &["init", "--yes", "--max-ttl", "2m"])).exits(0);
+    waiting.finish().exits(0);
+}
+
+/// The Redis servers, which store the longest TTL, and two directories, which do not.
+fn mixed_list(sandbox: &Sandbox, fleet: &RedisFleet) -> Vec<String> {
+    let directories = ["first", "second"].map(|name| file_url(&sandbox.path(name)));
+    fleet.urls().into_iter().chain(directories).collect()
+}
+
+#[test]
+fn commands_notice_a_longer_max_ttl_on_a_redis_that_comes_late() {
+    let (sandbox, fleet) = (Sandbox::new(), RedisFleet::start(1).unwrap());
+    let urls = mixed_list(&sandbox, &fleet);
+    let locks = client(&urls).max_ttl(Duration::from_secs(300)).init_blocking().unwrap();
+    let guard = locks.lock("a").acquire().unwrap();
+    let start = |arguments: &[&str]| {
+        let mut command = redlock(arguments);
+        command.env("REDLOCK_NODES", urls.join(","));
+        Process::start(command)
+    };
+
+    fleet.server(0).pause().unwrap();
+    let waiting = start(&["run", "-v", "-w", "120", "a", "true"]);
+    let candidate = start(&["elect", "-v", "a", "true"]);
+    waiting.wait_for_stderr("waits: ");
+    candidate.wait_for_stderr("waits to lead");
+    fleet.server(0).resume().unwrap();
+
+    candidate.finish().exits(78).reports("its clients use maxExpiration = 300s, but this one uses 30s");
+    drop(guard);
     waiting.finish().exits(0);
 }
 

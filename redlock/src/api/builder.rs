@@ -325,7 +325,8 @@ impl LocksBuilder {
     /// explicitly. A later call to `max_ttl` undoes this one.
     ///
     /// Only Redis and memcached store the value. In a list with other stores too, connecting waits
-    /// until one of them has shown it, or all of them have replied or failed.
+    /// until one of them has shown it, or all of them have replied or failed. If one shows a longer
+    /// value only later, the client keeps its locks but gets no new ones, so build another.
     ///
     /// If all nodes restart, they forget the value, and the next client that uses this option
     /// assumes 30 s. To stay safe, a lock with a longer TTL is valid for only 30 s at a time, and

@@ -187,7 +187,8 @@ impl Locks {
             ));
         }
 
-        let foreign = restart_guard.foreign(driver.nodes());
+        let mut foreign = restart_guard.foreign(driver.nodes());
+        foreign.extend(restart_guard.short_quarantines(driver.nodes()));
         let readiness = Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed));
         if readiness.is_ready() {
             return None;

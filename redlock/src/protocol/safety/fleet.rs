@@ -125,6 +125,12 @@ impl Home {
     /// Makes the candidate the client's fleet, and records its nodes. A client that already has an
     /// established fleet switches to another only if the candidate has a quorum.
     pub(super) fn follow(&mut self, new: Candidate, guard: &RestartGuard, now: Instant) -> Leases {
+        // Until the client has seen a marker, the fleet's id is only its own proposal. Any lease
+        // then rests on nodes without markers, which vote in every fleet.
+        if self.fleet.is_none() && new.markers.iter().all(Option::is_none) {
+            return Leases::Kept;
+        }
+
         let has_quorum = new.nodes.iter().flatten().count() >= new.needed;
         let is_established = self.established().is_some();
         let is_other_fleet = self.fleet.is_some_and(|fleet| fleet != new.fleet);

@@ -37,6 +37,9 @@ pub(crate) enum Membership {
     MixedList(usize),
     /// The node does not keep a marker, or the restart guard is off.
     Unguarded,
+    /// The node does not keep a marker, so this client times its quarantine. But the marker of
+    /// another node shows that holders may rely on a longer `maxExpiration`.
+    ShortQuarantine(ConfigMismatch),
     /// The server belongs to the client's fleet and node set.
     Member {
         /// After the client has switched fleets, how much longer the locks of its previous fleet
@@ -279,7 +282,9 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
         // the error message, because either rejection makes the engine examine the server.
         Membership::Unjudged if !grant.is_checked => Err(Rejection::Unchecked),
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
-        Membership::Unjudged | Membership::Unguarded => Ok(()),
+        // A quarantine never holds up an extension.
+        Membership::ShortQuarantine(mismatch) if !grant.is_extension => Err(Rejection::Foreign(mismatch)),
+        Membership::Unjudged | Membership::Unguarded | Membership::ShortQuarantine(_) => Ok(()),
         Membership::Member { wait, token_floor } => validate_after_earlier_fleet(grant, wait, token_floor),
     }
 }
@@ -386,6 +391,7 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
     match query.membership {
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Member { wait, .. } if !wait.is_zero() => Err(Rejection::NewFleet(wait)),
+        Membership::ShortQuarantine(_) => Err(Rejection::Forgetful),
         _ => Ok(()),
     }
 }

@@ -141,7 +141,7 @@ impl Verdicts {
             return Membership::MixedList(stray);
         }
         if matches!(verdict, Verdict::Unguarded) || (subject.is_none() && !protections.marker_check()) {
-            return Membership::Unguarded;
+            return self.short_quarantine(node).map_or(Membership::Unguarded, Membership::ShortQuarantine);
         }
 
         // A verdict covers only the marker that was judged, and only while the client stays with
@@ -153,6 +153,23 @@ impl Verdicts {
 
         let wait = self.home.waits_until.saturating_since(now);
         Membership::Member { wait, token_floor: self.home.token_floor }
+    }
+
+    /// For a node that keeps no marker, the mismatch of another node that stores a longer
+    /// `maxExpiration`. This client times the quarantine of the first node by its own, shorter
+    /// value, which it could not compare if the other node was unreachable at the start.
+    ///
+    /// Once any marker has agreed with the client, a longer value is ignored, so that one client
+    /// with wrong settings cannot stop all others.
+    pub(crate) fn short_quarantine(&self, node: usize) -> Option<ConfigMismatch> {
+        let is_confirmed = self.nodes.iter().any(|record| record.voter.is_some());
+        if is_confirmed || self.nodes[node].verdict != Verdict::Unguarded {
+            return None;
+        }
+
+        let mut mismatches = (0..self.nodes.len()).filter_map(|other| self.exclusion(other));
+        mismatches
+            .find(|mismatch| matches!(mismatch, ConfigMismatch::MaxTtl { theirs, ours } if theirs > ours))
     }
 
     /// Whether the node must be probed before this marker can be judged.

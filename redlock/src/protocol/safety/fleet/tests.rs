@@ -51,6 +51,12 @@ fn first_quorum_establishes_the_home_and_ends_no_lease() {
 }
 
 #[test]
+fn first_marker_ends_no_lease() {
+    let (home, leases) = follow([fleet(OURS, [None; 3], 0), fleet(FOREIGN, [None, Some(5), None], 0)]);
+    assert_eq!((home.fleet, leases), (Some(FOREIGN.fleet), Leases::Kept));
+}
+
+#[test]
 fn client_without_a_home_follows_any_fleet_and_loses_its_leases() {
     let (home, leases) =
         follow([fleet(OURS, [Some(1), None, None], 0), fleet(FOREIGN, [None, Some(5), None], 0)]);

@@ -101,6 +101,16 @@ fn only_members_vote_or_rule_out_holders() {
 }
 
 #[test]
+fn node_with_a_short_quarantine_only_extends_and_shows_keys() {
+    let mismatch = ConfigMismatch::MaxTtl { theirs: Duration::MAX, ours: Duration::ZERO };
+    let membership = Membership::ShortQuarantine(mismatch);
+
+    let found = PURPOSES.map(|purpose| alone(judged(purpose, membership, Trust::Trusted)));
+    assert_eq!(found, [Err(Rejection::Foreign(mismatch)), Err(Rejection::Forgetful), Ok(())]);
+    assert_eq!(alone(with(Facts::Grant(GrantFacts { membership, is_extension: true, ..GRANT }))), Ok(()));
+}
+
+#[test]
 fn new_fleet_extends_without_a_wait() {
     let membership = Membership::Member { wait: Duration::MAX, token_floor: 6 };
     assert_eq!(alone(with(Facts::Grant(GrantFacts { membership, is_extension: true, ..GRANT }))), Ok(()));

@@ -103,6 +103,25 @@ fn each_reply_shows_whether_its_set_is_open() {
 }
 
 #[test]
+fn late_marker_shows_that_the_other_quarantines_are_short() {
+    let ours = DEFAULT_MAX_TTL.get();
+    for (members, theirs, is_short) in [(0, ours * 2, true), (0, ours / 2, false), (1, ours * 2, false)] {
+        let mut client = Client::after_probes(members, OURS);
+        client.see(2, MemoryStatus::Unguarded);
+        assert_eq!(client.verdict(2), Membership::Unguarded);
+
+        let node_set = NodeSetConfig { max_ttl: theirs, ..config(1) };
+        client.connect(1, Marker { node_set, ..admitted(1, 1, 0) }, OURS);
+        client.see(1, MemoryStatus::Unknown);
+
+        let short = Membership::ShortQuarantine(ConfigMismatch::MaxTtl { theirs, ours });
+        let expected = if is_short { short } else { Membership::Unguarded };
+        assert_eq!(client.verdict(2), expected, "{members} members, {theirs:?}");
+        assert_eq!(client.verdicts.short_quarantine(1), None, "it has a marker of its own");
+    }
+}
+
+#[test]
 fn rosters_tell_a_stray_member_from_a_mixed_list() {
     for (probed, ours, theirs, is_mixed) in [
         (3, "set 0 3 a b z", "set 0 3 c y z", false),

@@ -33,6 +33,13 @@ impl RestartGuardState {
         if self.is_tolerated(&exclusions) { Vec::new() } else { self.errors(nodes, &exclusions) }
     }
 
+    /// The errors of the nodes without markers whose quarantine this client would end too early.
+    pub(crate) fn short_quarantines(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
+        let mismatches: Vec<_> =
+            (0..nodes.len()).map(|node| self.state().verdicts.short_quarantine(node)).collect();
+        self.errors(nodes, &mismatches)
+    }
+
     /// Like [`foreign`](Self::foreign), but also reports non-members that do not prevent startup.
     pub(crate) fn excluded(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let mut exclusions = self.exclusions(nodes);
