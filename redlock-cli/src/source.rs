@@ -304,15 +304,34 @@ impl LockSource {
         builder.max_ttl(needed.clamp(DEFAULT_MAX_TTL, redlock::Ttl::MAX))
     }
 
-    /// Completes when the longest TTL must be read again: the nodes were down at the start, or were
-    /// initialised since. Never completes if the value is stated. Sends no request.
-    pub(crate) async fn max_ttl_outdated(&self, locks: &Locks) {
-        if self.local || !self.source.reads_max_ttl() {
+    /// Whether the longest TTL must be read again: the nodes were down at the start, or were
+    /// initialised since. Never true if the value is stated. Sends no request.
+    pub(crate) fn is_outdated(&self, locks: &Locks) -> bool {
+        self.follows_nodes() && has_other_max_ttl(locks)
+    }
+
+    /// Whether the longest TTL comes from the nodes. Local locks have no other clients to agree with.
+    fn follows_nodes(&self) -> bool {
+        !self.local && self.source.reads_max_ttl()
+    }
+
+    /// Waits for a lock or a leadership, or returns `None` once the client
+    /// [is outdated](Self::is_outdated).
+    pub(crate) async fn unless_outdated<T>(&self, locks: &Locks, wait: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            result = wait => Some(result),
+            () = self.until_outdated(locks) => None,
+        }
+    }
+
+    async fn until_outdated(&self, locks: &Locks) {
+        if !self.follows_nodes() {
             return std::future::pending().await;
         }
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            if is_max_ttl_outdated(locks) {
+            if has_other_max_ttl(locks) {
                 return;
             }
         }
@@ -337,9 +356,9 @@ impl LockSource {
     }
 }
 
-/// Whether a quorum stores another longest TTL than this client has. Where stores without markers
-/// could form the rest of a quorum, it is enough that no marker agrees with the client.
-fn is_max_ttl_outdated(locks: &Locks) -> bool {
+/// Whether a quorum stores another longest TTL than this client has. If some markers differ and
+/// none agrees, the stores without markers count towards that quorum.
+fn has_other_max_ttl(locks: &Locks) -> bool {
     let statuses: Vec<_> = locks.nodes().iter().map(|node| node.memory_status()).collect();
     let others = count_other_max_ttl(locks);
     let is_confirmed = statuses.iter().any(|&status| stored_max_ttl(status) == Some(locks.max_ttl()));

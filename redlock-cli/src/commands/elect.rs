@@ -174,7 +174,8 @@ impl Args {
         Ok(())
     }
 
-    /// Starts the client and the health file, campaigns, and shuts both down.
+    /// Campaigns until this process is to exit. Begins again with a new client if the nodes store
+    /// another maxExpiration.
     async fn elect(&self, name: &LockName, front: &mut FrontLink) -> Result<ExitCode, CliError> {
         self.warn_of_missing_program(front);
 
@@ -185,9 +186,25 @@ impl Args {
             builder = self.source.allow_extra_time(builder, delay).takeover_delay(delay);
         }
         let builder = self.priority.allow(builder);
-        let locks = front.unless_interrupted(|| builder.clone().build()).await??;
-        warnings::show();
-        let margins = self.source.margins(&locks, self.grace)?;
+
+        loop {
+            let locks = front.unless_interrupted(|| builder.clone().build()).await??;
+            warnings::show();
+            if let Some(code) = self.elect_with(&locks, name, front).await? {
+                return Ok(code);
+            }
+        }
+    }
+
+    /// Starts the health file, campaigns, and shuts the client down. Returns the exit code, or
+    /// `None` if the client's maxExpiration is outdated.
+    async fn elect_with(
+        &self,
+        locks: &Locks,
+        name: &LockName,
+        front: &mut FrontLink,
+    ) -> Result<Option<ExitCode>, CliError> {
+        let margins = self.source.margins(locks, self.grace)?;
 
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
 
@@ -204,15 +221,21 @@ impl Args {
         let is_standby = || election.health() == Health::Standby;
         let result = tokio::select! {
             biased;
-            result = self.campaign(&locks, &election, &reporter, margins, front) => result,
-            never = explain::report_outages(&locks, &election) => never,
+            result = self.campaign(locks, &election, &reporter, margins, front) => result,
+            never = explain::report_outages(locks, &election) => never,
             never = explain::report_leaders(&election), if self.verbose => never,
-            never = Box::pin(permanent_key::report(&locks, name, is_standby)) => never,
+            never = Box::pin(permanent_key::report(locks, name, is_standby)) => never,
         };
 
-        reporter.set_unless_stalled(State::Ended);
-        reporter.flush().await;
-        shutdown::after_release(&locks).await;
+        if matches!(result, Ok(None)) {
+            // The file keeps showing a standby until the next client takes it over.
+            reporter.flush().await;
+            drop(reporter);
+        } else {
+            reporter.set_unless_stalled(State::Ended);
+            reporter.flush().await;
+        }
+        shutdown::after_release(locks).await;
         result
     }
 
@@ -225,7 +248,8 @@ impl Args {
         }
     }
 
-    /// Waits and leads in turns, until this process is to exit.
+    /// Waits and leads in turns, until this process is to exit. Returns `None` if a standby finds
+    /// that its maxExpiration is outdated.
     async fn campaign(
         &self,
         locks: &Locks,
@@ -233,7 +257,7 @@ impl Args {
         reporter: &Reporter,
         margins: Margins,
         front: &mut FrontLink,
-    ) -> Result<ExitCode, CliError> {
+    ) -> Result<Option<ExitCode>, CliError> {
         loop {
             reporter.set(State::Standby);
             front.report_standby();
@@ -245,11 +269,14 @@ impl Args {
             let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
             let election = demoted.as_ref().unwrap_or(election);
 
-            match front.unless_interrupted(|| campaign_unless_refused(election)).await?? {
+            let attempt = || self.source.unless_outdated(locks, campaign_unless_refused(election));
+            let Some(campaigned) = front.unless_interrupted(attempt).await? else { return Ok(None) };
+
+            match campaigned? {
                 Ok(leadership) => {
                     let next = self.lead(locks, election, leadership, reporter, margins, front).await?;
                     if let ControlFlow::Break(code) = next {
-                        return Ok(code);
+                        return Ok(Some(code));
                     }
                 }
                 Err(error) if error.needs_people() => return Err(to_cli_error(error)),
@@ -257,6 +284,11 @@ impl Args {
             }
 
             front.unless_interrupted(|| sleep(RESTART_DELAY)).await?;
+
+            // With an outdated value, the next campaign could win at once, and lose its term again.
+            if self.source.is_outdated(locks) {
+                return Ok(None);
+            }
         }
     }
 

@@ -311,11 +311,7 @@ impl Args {
         let waited = Instant::now().saturating_since(started);
         let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
 
-        tokio::select! {
-            biased;
-            acquired = self.acquire_and_explain_delays(locks, name, limit) => Some(acquired),
-            () = self.source.max_ttl_outdated(locks) => None,
-        }
+        self.source.unless_outdated(locks, self.acquire_and_explain_delays(locks, name, limit)).await
     }
 
     /// How long to wait, if the wait has a limit and is allowed at all.

@@ -155,13 +155,35 @@ fn commands_notice_a_longer_max_ttl_on_a_redis_that_comes_late() {
     fleet.server(0).pause().unwrap();
     let waiting = start(&["run", "-v", "-w", "120", "a", "true"]);
     let candidate = start(&["elect", "-v", "a", "true"]);
+    let stubborn = start(&["elect", "-v", "--max-ttl", "30", "a", "true"]);
     waiting.wait_for_stderr("waits: ");
     candidate.wait_for_stderr("waits to lead");
+    stubborn.wait_for_stderr("waits to lead");
     fleet.server(0).resume().unwrap();
 
-    candidate.finish().exits(78).reports("its clients use maxExpiration = 300s, but this one uses 30s");
+    stubborn.finish().exits(78).reports("its clients use maxExpiration = 300s, but this one uses 30s");
     drop(guard);
     waiting.finish().exits(0);
+    candidate.finish().exits(0);
+}
+
+#[test]
+fn standby_rereads_a_changed_max_ttl() {
+    let (sandbox, fleet) = (Sandbox::new(), RedisFleet::start(1).unwrap());
+    let file = sandbox.path("health");
+    let file = file.to_str().unwrap();
+    let mut standby = Process::start(listed(
+        &fleet,
+        &["elect", "--health-file", file, "a", "sh", "-c", "echo leads; read go"],
+    ));
+    eventually("the quarantine has begun", || !fleet.server(0).keys().unwrap().is_empty());
+
+    finish(on(&fleet, &["init", "--yes", "--max-ttl", "2m"])).exits(0);
+
+    assert_eq!(standby.line(), "leads");
+    finish(redlock(["elect", "--probe", file])).exits(0);
+    standby.say("go");
+    standby.finish().exits(0);
 }
 
 /// A variable for each key that has none in the manual's table.

@@ -326,7 +326,8 @@ impl LocksBuilder {
     ///
     /// Only Redis and memcached store the value. In a list with other stores too, connecting waits
     /// until one of them has shown it, or all of them have replied or failed. If one shows a longer
-    /// value only later, the client keeps its locks but gets no new ones, so build another.
+    /// value only later, the other stores renew this client's locks, but their grants of new ones
+    /// no longer count. Build a new client then, or avoid this by setting `max_ttl`.
     ///
     /// If all nodes restart, they forget the value, and the next client that uses this option
     /// assumes 30 s. To stay safe, a lock with a longer TTL is valid for only 30 s at a time, and

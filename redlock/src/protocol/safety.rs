@@ -63,7 +63,7 @@
 //! | A floor derived from the clock requires a longer wait, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens`, `scenarios::restart_during_change`, `scenarios::absent_tokens_back` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a `maxExpiration` read from the nodes for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
-//! | Nodes without markers grant no new lock if the only known marker has a longer `maxExpiration` | `Verdicts::short_quarantine` | | `late_marker_shows_that_the_other_quarantines_are_short` |
+//! | Nodes without markers grant no new lock if a marker has a longer `maxExpiration`, and none has agreed with the client | `Verdicts::short_quarantine` | | `late_marker_shows_that_the_other_quarantines_are_short` |
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | A Redis master or memcached has no vote if its host name also leads to another one when the client first connects | `Others::rival` | | `one_other_server_behind_a_name_is_a_rival` |

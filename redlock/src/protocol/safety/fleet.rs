@@ -125,9 +125,9 @@ impl Home {
     /// Makes the candidate the client's fleet, and records its nodes. A client that already has an
     /// established fleet switches to another only if the candidate has a quorum.
     pub(super) fn follow(&mut self, new: Candidate, guard: &RestartGuard, now: Instant) -> Leases {
-        // Until the client has seen a marker, the fleet's id is only its own proposal. Any lease
-        // then rests on nodes without markers, which vote in every fleet.
-        if self.fleet.is_none() && new.markers.iter().all(Option::is_none) {
+        // Without a marker, there is no fleet to follow. The id may be just this client's proposal,
+        // and adopting it would make the first real marker look like a switch of fleets.
+        if new.markers.iter().all(Option::is_none) {
             return Leases::Kept;
         }
 

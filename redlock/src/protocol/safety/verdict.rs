@@ -155,12 +155,12 @@ impl Verdicts {
         Membership::Member { wait, token_floor: self.home.token_floor }
     }
 
-    /// For a node that keeps no marker, the mismatch of another node that stores a longer
-    /// `maxExpiration`. This client times the quarantine of the first node by its own, shorter
-    /// value, which it could not compare if the other node was unreachable at the start.
+    /// Why this client would end the quarantine of a node without a marker too early: the marker of
+    /// another node has a longer `maxExpiration`. A client can only start beside such a marker
+    /// while that node is unreachable.
     ///
-    /// Once any marker has agreed with the client, a longer value is ignored, so that one client
-    /// with wrong settings cannot stop all others.
+    /// Once any marker has agreed with the client, even one that it wrote itself, a longer value is
+    /// ignored. One client with wrong settings could otherwise stop all others.
     pub(crate) fn short_quarantine(&self, node: usize) -> Option<ConfigMismatch> {
         let is_confirmed = self.nodes.iter().any(|record| record.voter.is_some());
         if is_confirmed || self.nodes[node].verdict != Verdict::Unguarded {

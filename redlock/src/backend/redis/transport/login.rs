@@ -46,7 +46,7 @@ pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Sen
         Err(failure) if failure.cause == Cause::UnusedPassword => Ok(()),
         Err(mut failure) if failure.kind == NodeErrorKind::Denied && has_only_user(credentials) => {
             failure.detail += "; the login has a user but no password: to give only a password, put a colon \
-                               before it, as in redis://:PASSWORD@host (beside --nodes, use --password-file instead)";
+                               before it, as in redis://:PASSWORD@host (with --nodes, use --password-file instead)";
             Err(failure)
         }
         Err(failure) => Err(failure.of_login(Some(credentials))),
