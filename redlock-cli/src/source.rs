@@ -304,36 +304,27 @@ impl LockSource {
         builder.max_ttl(needed.clamp(DEFAULT_MAX_TTL, redlock::Ttl::MAX))
     }
 
-    /// Whether the longest TTL must be read again: the nodes were down at the start, or were
-    /// initialised since. Never true if the value is stated. Sends no request.
-    pub(crate) fn is_outdated(&self, locks: &Locks) -> bool {
-        self.follows_nodes() && has_other_max_ttl(locks)
-    }
+    /// Waits for a lock or a leadership, or returns `None` once the longest TTL must be read again:
+    /// the nodes were down at the start, or were initialised since. That never happens if the value
+    /// is stated. `is_outdated` must send no request.
+    pub(crate) async fn unless_outdated<T>(
+        &self,
+        is_outdated: impl Fn() -> bool,
+        wait: impl Future<Output = T>,
+    ) -> Option<T> {
+        let outdated = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+                if is_outdated() {
+                    return;
+                }
+            }
+        };
 
-    /// Whether the longest TTL comes from the nodes. Local locks have no other clients to agree with.
-    fn follows_nodes(&self) -> bool {
-        !self.local && self.source.reads_max_ttl()
-    }
-
-    /// Waits for a lock or a leadership, or returns `None` once the client
-    /// [is outdated](Self::is_outdated).
-    pub(crate) async fn unless_outdated<T>(&self, locks: &Locks, wait: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             result = wait => Some(result),
-            () = self.until_outdated(locks) => None,
-        }
-    }
-
-    async fn until_outdated(&self, locks: &Locks) {
-        if !self.follows_nodes() {
-            return std::future::pending().await;
-        }
-        loop {
-            tokio::time::sleep(Duration::from_millis(500)).await;
-            if has_other_max_ttl(locks) {
-                return;
-            }
+            () = outdated, if !self.local && self.source.reads_max_ttl() => None,
         }
     }
 
@@ -356,18 +347,18 @@ impl LockSource {
     }
 }
 
-/// Whether a quorum stores another longest TTL than this client has. If some markers differ and
-/// none agrees, the stores without markers count towards that quorum.
-fn has_other_max_ttl(locks: &Locks) -> bool {
+/// Whether a quorum stores a longer maxExpiration than this client has. If some markers do and none
+/// agrees with the client, the stores without markers count towards that quorum.
+pub(crate) fn has_longer_max_ttl(locks: &Locks) -> bool {
     let statuses: Vec<_> = locks.nodes().iter().map(|node| node.memory_status()).collect();
-    let others = count_other_max_ttl(locks);
-    let is_confirmed = statuses.iter().any(|&status| stored_max_ttl(status) == Some(locks.max_ttl()));
-    if others == 0 || is_confirmed {
-        return others >= locks.quorum().size();
+    let stored: Vec<_> = statuses.iter().copied().filter_map(stored_max_ttl).collect();
+    let longer = stored.iter().filter(|&&max_ttl| max_ttl > locks.max_ttl()).count();
+    if longer == 0 || stored.contains(&locks.max_ttl()) {
+        return longer >= locks.quorum().size();
     }
 
     let unguarded = statuses.iter().filter(|&&status| status == MemoryStatus::Unguarded).count();
-    others + unguarded >= locks.quorum().size()
+    longer + unguarded >= locks.quorum().size()
 }
 
 /// The number of nodes that store another longest TTL than this client has. Sends no request.

@@ -25,7 +25,7 @@ use crate::health::{self, State};
 use crate::names;
 use crate::permanent_key;
 use crate::shutdown;
-use crate::source::LockSource;
+use crate::source::{LockSource, has_longer_max_ttl};
 use crate::supervise::{
     self, DelayedRelease, EndReason, Ending, FrontLink, Job, Margins, Outcome, SignalArgs, Workload,
 };
@@ -175,7 +175,7 @@ impl Args {
     }
 
     /// Campaigns until this process is to exit. Begins again with a new client if the nodes store
-    /// another maxExpiration.
+    /// a longer maxExpiration.
     async fn elect(&self, name: &LockName, front: &mut FrontLink) -> Result<ExitCode, CliError> {
         self.warn_of_missing_program(front);
 
@@ -187,32 +187,35 @@ impl Args {
         }
         let builder = self.priority.allow(builder);
 
+        // The health file of an earlier process must be read before a reporter replaces it.
+        let mut used_priority = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
+
         loop {
             let locks = front.unless_interrupted(|| builder.clone().build()).await??;
             warnings::show();
-            if let Some(code) = self.elect_with(&locks, name, front).await? {
-                return Ok(code);
+            match self.elect_with(&locks, name, used_priority, front).await? {
+                ControlFlow::Break(code) => return Ok(code),
+                ControlFlow::Continue(used) => used_priority = used,
             }
         }
     }
 
-    /// Starts the health file, campaigns, and shuts the client down. Returns the exit code, or
-    /// `None` if the client's maxExpiration is outdated.
+    /// Starts the health file, campaigns, and shuts the client down. Breaks with the exit code. If
+    /// the client's maxExpiration is outdated, continues with the priority of a failed term.
     async fn elect_with(
         &self,
         locks: &Locks,
         name: &LockName,
+        used_priority: Option<u64>,
         front: &mut FrontLink,
-    ) -> Result<Option<ExitCode>, CliError> {
+    ) -> Result<ControlFlow<ExitCode, Option<u64>>, CliError> {
         let margins = self.source.margins(locks, self.grace)?;
 
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
 
-        // The health file of an earlier process must be read before the reporter replaces it.
-        let used_priority = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
         let election = self.priority.apply(election, used_priority.is_some(), front);
         let reporter = match &self.health_file {
-            None => Reporter::silent(),
+            None => Reporter::silent(used_priority),
             Some(file) => {
                 Reporter::start(file.clone(), election.clone(), margins.check_interval(), used_priority)?
             }
@@ -227,16 +230,13 @@ impl Args {
             never = Box::pin(permanent_key::report(locks, name, is_standby)) => never,
         };
 
-        if matches!(result, Ok(None)) {
-            // The file keeps showing a standby until the next client takes it over.
-            reporter.flush().await;
-            drop(reporter);
-        } else {
+        // A candidate that goes on with a new client has not ended.
+        if !matches!(result, Ok(None)) {
             reporter.set_unless_stalled(State::Ended);
-            reporter.flush().await;
         }
+        reporter.flush().await;
         shutdown::after_release(locks).await;
-        result
+        Ok(result?.map_or(ControlFlow::Continue(reporter.used_priority()), ControlFlow::Break))
     }
 
     /// A standby would notice it only at the failover. It is no error, because the program may be
@@ -266,10 +266,13 @@ impl Args {
             }
 
             // After a failed term, healthy candidates go first.
-            let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
+            let demoted = reporter.used_priority().is_some().then(|| election.clone().priority(0));
             let election = demoted.as_ref().unwrap_or(election);
 
-            let attempt = || self.source.unless_outdated(locks, campaign_unless_refused(election));
+            // A shorter value is not adopted. It may come from a client that has found the nodes
+            // empty, while holders still rely on the value that this candidate knows.
+            let is_outdated = || has_longer_max_ttl(locks);
+            let attempt = || self.source.unless_outdated(is_outdated, campaign_unless_refused(election));
             let Some(campaigned) = front.unless_interrupted(attempt).await? else { return Ok(None) };
 
             match campaigned? {
@@ -284,11 +287,6 @@ impl Args {
             }
 
             front.unless_interrupted(|| sleep(RESTART_DELAY)).await?;
-
-            // With an outdated value, the next campaign could win at once, and lose its term again.
-            if self.source.is_outdated(locks) {
-                return Ok(None);
-            }
         }
     }
 

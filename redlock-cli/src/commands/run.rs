@@ -22,7 +22,7 @@ use crate::log;
 use crate::names;
 use crate::parse::Lenient;
 use crate::shutdown;
-use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
+use crate::source::{LockSource, SHUTDOWN_TIMEOUT, count_other_max_ttl, has_longer_max_ttl};
 use crate::start;
 use crate::supervise::{
     self, DelayedRelease, EndReason, Ending, FrontLink, Job, Margins, Outcome, SignalArgs, Workload,
@@ -311,7 +311,8 @@ impl Args {
         let waited = Instant::now().saturating_since(started);
         let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
 
-        self.source.unless_outdated(locks, self.acquire_and_explain_delays(locks, name, limit)).await
+        let is_outdated = || count_other_max_ttl(locks) >= locks.quorum().size() || has_longer_max_ttl(locks);
+        self.source.unless_outdated(is_outdated, self.acquire_and_explain_delays(locks, name, limit)).await
     }
 
     /// How long to wait, if the wait has a limit and is allowed at all.

@@ -168,7 +168,7 @@ fn commands_notice_a_longer_max_ttl_on_a_redis_that_comes_late() {
 }
 
 #[test]
-fn standby_rereads_a_changed_max_ttl() {
+fn standby_adopts_a_longer_max_ttl() {
     let (sandbox, fleet) = (Sandbox::new(), RedisFleet::start(1).unwrap());
     let file = sandbox.path("health");
     let file = file.to_str().unwrap();
@@ -184,6 +184,19 @@ fn standby_rereads_a_changed_max_ttl() {
     finish(redlock(["elect", "--probe", file])).exits(0);
     standby.say("go");
     standby.finish().exits(0);
+}
+
+#[test]
+fn standby_refuses_a_shorter_max_ttl() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let locks = client(&fleet.urls()).max_ttl(Duration::from_secs(300)).init_blocking().unwrap();
+    let _guard = locks.lock("a").acquire().unwrap();
+    let standby = Process::start(listed(&fleet, &["elect", "-v", "a", "true"]));
+    standby.wait_for_stderr("waits to lead");
+
+    finish(on(&fleet, &["init", "--yes", "--force", "--max-ttl", "30"])).exits(0);
+
+    standby.finish().exits(78).reports("its clients use maxExpiration = 30s, but this one uses 300s");
 }
 
 /// A variable for each key that has none in the manual's table.

@@ -31,8 +31,8 @@ pub(super) struct Reporter {
 
 impl Reporter {
     /// A reporter without a file.
-    pub(super) fn silent() -> Self {
-        let status = Status { state: State::Standby, used_priority: None };
+    pub(super) fn silent(used_priority: Option<u64>) -> Self {
+        let status = Status { state: State::Standby, used_priority };
         Self { wanted: watch::Sender::new(status.clone()), written: watch::channel(status).1 }
     }
 
@@ -85,8 +85,8 @@ impl Reporter {
         previous
     }
 
-    pub(super) fn has_used_priority(&self) -> bool {
-        self.wanted.borrow().used_priority.is_some()
+    pub(super) fn used_priority(&self) -> Option<u64> {
+        self.wanted.borrow().used_priority
     }
 
     pub(super) fn set_used_priority(&self, priority: Option<u64>) {
