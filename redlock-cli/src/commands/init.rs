@@ -51,7 +51,7 @@ Examples:
   redlock init --nodes redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3
   redlock init --config etc/etc.toml --yes
 
-Exit codes: 0 all nodes are admitted, 1 not confirmed or a lock is held, 64 usage (also: no terminal and no --yes), 69 not every node \
+Exit codes: 0 all nodes are admitted, 1 not confirmed or a held lock prevents it, 64 usage (also: no terminal and no --yes), 69 not every node \
 reached, 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(flatten)]

@@ -245,6 +245,21 @@ fn other_stores_and_a_missing_guard_have_their_own_cost() {
 }
 
 #[test]
+fn doctor_predicts_no_certain_wait_before_the_aof_is_checked() {
+    let setup = Setup::new(&format!("{ALLOWED}{DURABLE}"), &["--trust-aof"]);
+    setup.run(&["wait"]).exits(0);
+    setup.server.restart().unwrap();
+
+    let with_trust = setup.run(&["doctor"]).stdout;
+    let without = finish(at(&[setup.url()], &["doctor", "--max-ttl", "60"])).stdout;
+
+    let text = |output: &str| output.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(text(&with_trust).contains("unless it can trust the AOF"), "{with_trust}");
+    assert!(!text(&with_trust).contains("the wait is necessary"), "{with_trust}");
+    assert!(text(&without).contains("the wait is necessary"), "{without}");
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn flag_beats_variable_beats_file() {
     let fleet = RedisFleet::start_with(1, &RedisServer::options().persistent()).unwrap();

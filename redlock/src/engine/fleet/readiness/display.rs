@@ -107,7 +107,8 @@ impl Readiness {
     fn groups(&self) -> Vec<Group<'_>> {
         let mut groups: Vec<Group<'_>> = Vec::new();
         for (Obstacle { node, kind }, wait) in self.obstacles.iter().zip(self.waits()) {
-            let text = ObstacleText { kind, are_many: false, is_due: wait == Some(Duration::ZERO) };
+            let is_due = wait == Some(Duration::ZERO);
+            let text = ObstacleText { kind, are_many: false, is_due, may_reload: self.may_reload(kind) };
             let formatted = text.to_string();
 
             match groups.iter_mut().find(|group| group.text.to_string() == formatted) {
@@ -116,6 +117,12 @@ impl Readiness {
             }
         }
         groups
+    }
+
+    /// Whether the next client may skip this node's quarantine, after it has checked the AOF.
+    fn may_reload(&self, kind: &ObstacleKind) -> bool {
+        let trusts_aof = self.snapshot.as_ref().is_some_and(|snapshot| snapshot.trusts_aof);
+        trusts_aof && *kind == ObstacleKind::Unmarked { forgot: true }
     }
 
     /// Names the action that is needed if enough nodes reply, but their quarantines do not end.
@@ -192,6 +199,11 @@ impl Readiness {
             return Ok(());
         }
 
+        // It is not yet known whether there will be a wait.
+        if self.obstacles.iter().any(|obstacle| self.may_reload(&obstacle.kind)) {
+            return Ok(());
+        }
+
         match self.usage() {
             Usage::New => f.write_str(
                 "; `redlock wait` returns when the quarantine is over. In development, `redlock init` \
@@ -207,7 +219,8 @@ impl Readiness {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.node, ObstacleText { kind: &self.kind, are_many: false, is_due: false })
+        let text = ObstacleText { kind: &self.kind, are_many: false, is_due: false, may_reload: false };
+        write!(f, "{}{text}", self.node)
     }
 }
 
@@ -219,11 +232,13 @@ struct ObstacleText<'a> {
     are_many: bool,
     /// Whether a client could admit the node now.
     is_due: bool,
+    /// Whether a check of the AOF could spare the node its quarantine.
+    may_reload: bool,
 }
 
 impl fmt::Display for ObstacleText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { kind, are_many, is_due } = *self;
+        let Self { kind, are_many, is_due, may_reload } = *self;
         let is = if are_many { "are" } else { "is" };
         let s = if are_many { "" } else { "s" };
 
@@ -253,10 +268,11 @@ impl fmt::Display for ObstacleText<'_> {
             ObstacleKind::Unmarked { forgot } => {
                 let was = if are_many { "were" } else { "was" };
                 let what = if *forgot { format!("{was} restarted") } else { format!("{is} new") };
+                let unless = if may_reload { ", unless it can trust the AOF" } else { "" };
                 write!(
                     f,
                     " {what} or flushed, so the next client will start a quarantine that lasts for \
-                     maxExpiration"
+                     maxExpiration{unless}"
                 )
             }
         }

@@ -30,6 +30,8 @@ pub(crate) struct FleetSnapshot {
     /// The client's own configuration.
     pub(crate) wanted: NodeSetConfig,
     pub(crate) usage: Usage,
+    /// Whether clients admit a restarted node at once if its AOF has kept every lock.
+    pub(crate) trusts_aof: bool,
     pub(crate) nodes: Vec<NodeSnapshot>,
 }
 

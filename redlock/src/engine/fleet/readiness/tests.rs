@@ -36,7 +36,12 @@ fn snapshot(nodes: usize, obstacles: &[Obstacle]) -> FleetSnapshot {
         };
         NodeSnapshot { address, status, clock: Some(0), is_clock_trusted: true }
     };
-    FleetSnapshot { wanted: config(nodes), usage: Usage::New, nodes: (1..=nodes).map(node).collect() }
+    FleetSnapshot {
+        wanted: config(nodes),
+        usage: Usage::New,
+        trusts_aof: false,
+        nodes: (1..=nodes).map(node).collect(),
+    }
 }
 
 fn of<const N: usize>(nodes: usize, obstacles: [Obstacle; N]) -> Readiness {

@@ -34,6 +34,7 @@ pub(crate) struct RestartGuardState {
     /// For each node, whether its clock can be set, and so must be watched.
     pub(crate) watched: Vec<bool>,
     has_fencing: bool,
+    trusts_aof: bool,
     pub(crate) state: Mutex<State>,
     /// Wakes the monitor when a vote shows a problem, or when it must stop.
     pub(crate) wake: Notify,
@@ -114,6 +115,7 @@ impl RestartGuardState {
             rules,
             watched: nodes.iter().map(|node| node.abilities().settable_clock).collect(),
             has_fencing: settings.fencing.is_some(),
+            trusts_aof: settings.trust_aof,
             state: Mutex::new(state),
             wake: Notify::new(),
             closed: AtomicBool::new(false),

@@ -54,7 +54,12 @@ impl RestartGuardState {
             clock: reading.map(|reading| reading.at(now)),
             is_clock_trusted: !self.is_watched(index) || state.clocks.trust(index, now) == Trust::Trusted,
         });
-        Arc::new(FleetSnapshot { wanted: self.rules.wanted, usage: self.usage.get(), nodes: nodes.collect() })
+        Arc::new(FleetSnapshot {
+            wanted: self.rules.wanted,
+            usage: self.usage.get(),
+            trusts_aof: self.trusts_aof,
+            nodes: nodes.collect(),
+        })
     }
 
     /// Records the latest reading of each watched clock.
