@@ -52,7 +52,7 @@ fn outage_advice(readiness: &Readiness) -> &'static str {
         return " Waiting clients continue when this is fixed.";
     }
     if obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Unmarked { .. })) {
-        return " Run `redlock wait` to start the quarantine and wait it out.";
+        return " Run `redlock wait` to check the nodes and wait out any quarantine.";
     }
     ""
 }
