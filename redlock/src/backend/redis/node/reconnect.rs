@@ -30,10 +30,27 @@ use crate::node::{Cause, NodeErrorKind};
 
 /// Runs until the node is dropped.
 pub(crate) async fn run(state: Arc<NodeState>) {
-    let connection =
-        || async { state.dialer.on_failure(confirm_unmatched(|| boxed(connect_and_serve(&state))).await) };
+    let connection = || async { state.dialer.on_failure(confirm_unmatched(|| boxed(attempt(&state))).await) };
     let connected = keep_connected(&state.dialer, &state.telemetry, &state.connectivity, connection);
     join3(connected, boxed(sentinel::confirm_grants(&state)), boxed(sentinel::follow_releases(&state))).await;
+}
+
+/// Runs a connection. If the server closes the node's very first one during its setup, immediately
+/// runs a second one.
+///
+/// If the login is wrong or missing, Redis may close the connection without any reply once the
+/// errors for the handshake exceed 1 KB. Only the first handshake is that long, so the second gets
+/// the server's reason.
+async fn attempt(state: &Arc<NodeState>) -> Failure {
+    let has_failed = || state.has_failed.load(Ordering::Relaxed);
+    let is_first = state.is_new.load(Ordering::Relaxed) && !has_failed();
+
+    let failure = boxed(connect_and_serve(state)).await;
+    let is_closed_early = failure.kind == NodeErrorKind::Unreachable && failure.cause == Cause::SchemeInDoubt;
+    if is_first && has_failed() && is_closed_early {
+        return boxed(connect_and_serve(state)).await;
+    }
+    failure
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.

@@ -1,6 +1,8 @@
 //! Servers that cannot be reached, or are not what they should be.
 
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::time::Duration;
+use std::{io, thread};
 
 use futures::executor::block_on;
 use redlock::BuildError;
@@ -86,6 +88,45 @@ fn wrong_password_names_the_node_but_not_the_password() {
     let right = format!("redis://:the-right-one@{}", guarded.address());
     let locks = block_on(urls([&fleet.server(0).url(), &fleet.server(1).url(), &right]).build()).unwrap();
     assert!(!format!("{locks:?}").contains("the-right-one"));
+}
+
+/// Starts a relay to `server`, and returns its address. Each of its connections is idle for half a
+/// second before the first requests arrive, all at once.
+fn slow_relay(server: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let pass_on = |mut from: TcpStream, mut to: TcpStream| {
+        let _ = io::copy(&mut from, &mut to);
+        let _ = to.shutdown(Shutdown::Both);
+    };
+
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(upstream) = TcpStream::connect(&server) else { return };
+            thread::sleep(Duration::from_millis(500));
+
+            let requests = client.try_clone().unwrap();
+            let replies = upstream.try_clone().unwrap();
+            thread::spawn(move || pass_on(requests, upstream));
+            thread::spawn(move || pass_on(replies, client));
+        }
+    });
+    address
+}
+
+/// While a connection is idle, Redis shrinks its reply buffer. The errors for the handshake then
+/// exceed the limit for unauthenticated clients, so Redis drops the connection without a reply.
+#[test]
+fn refused_login_is_reported_after_a_slow_connect() {
+    let server = RedisServer::options().arg("--requirepass", "the-right-one").start().unwrap();
+    let relay = slow_relay(server.address());
+
+    for (login, reason) in [(":a-wrong-one@", "WRONGPASS"), ("", "NOAUTH")] {
+        let error = refused(patient().nodes([format!("redis://{login}{relay}")]));
+
+        assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
+        assert!(error.to_string().contains(reason), "{error}");
+    }
 }
 
 #[test]
