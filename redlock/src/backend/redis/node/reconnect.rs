@@ -35,12 +35,12 @@ pub(crate) async fn run(state: Arc<NodeState>) {
     join3(connected, boxed(sentinel::confirm_grants(&state)), boxed(sentinel::follow_releases(&state))).await;
 }
 
-/// Runs a connection. If the server closes the node's very first one during its setup, immediately
-/// runs a second one.
+/// Runs a connection. If it is the node's first and the server closes it during setup, tries once
+/// more immediately.
 ///
 /// If the login is wrong or missing, Redis may close the connection without any reply once the
-/// errors for the handshake exceed 1 KB. Only the first handshake is that long, so the second gets
-/// the server's reason.
+/// errors for the handshake exceed 1 KB. The second handshake is shorter, so it gets the server's
+/// reason. With `trustAof`, it is only just short enough, and only on database 0.
 async fn attempt(state: &Arc<NodeState>) -> Failure {
     let has_failed = || state.has_failed.load(Ordering::Relaxed);
     let is_first = state.is_new.load(Ordering::Relaxed) && !has_failed();
