@@ -142,7 +142,8 @@ fn mixed_list(sandbox: &Sandbox, fleet: &RedisFleet) -> Vec<String> {
 
 #[test]
 fn commands_notice_a_longer_max_ttl_on_a_redis_that_comes_late() {
-    let (sandbox, fleet) = (Sandbox::new(), RedisFleet::start(1).unwrap());
+    let sandbox = Sandbox::new();
+    let fleet = RedisFleet::start(1).unwrap();
     let urls = mixed_list(&sandbox, &fleet);
     let locks = client(&urls).max_ttl(Duration::from_secs(300)).init_blocking().unwrap();
     let guard = locks.lock("a").acquire().unwrap();
@@ -169,7 +170,8 @@ fn commands_notice_a_longer_max_ttl_on_a_redis_that_comes_late() {
 
 #[test]
 fn standby_adopts_a_longer_max_ttl() {
-    let (sandbox, fleet) = (Sandbox::new(), RedisFleet::start(1).unwrap());
+    let sandbox = Sandbox::new();
+    let fleet = RedisFleet::start(1).unwrap();
     let file = sandbox.path("health");
     let file = file.to_str().unwrap();
     let mut standby = Process::start(listed(
