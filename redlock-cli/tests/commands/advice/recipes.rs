@@ -1,14 +1,14 @@
 //! Command lines of the manual, as they are written there.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::process::{Command, Stdio};
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
 
-use crate::support::{Process, Sandbox, client, eventually, finish, fleet, on};
+use crate::support::{Process, Sandbox, client, config, eventually, finish, fleet, on};
 
 const ELECTIONS: &str = include_str!("../../../../docs/elections.md");
 const COMMANDS: &str = include_str!("../../../../docs/commands.md");
@@ -24,6 +24,25 @@ fn recipe(page: &str, part: &str, script: &str, fleet: &RedisFleet, sandbox: &Sa
     let mut command = on(fleet, &words);
     command.current_dir(sandbox.path(""));
     command
+}
+
+#[test]
+fn crontab_line_runs_the_job_once_with_only_the_variables_of_cron() {
+    let fleet = fleet(3);
+    let home = Sandbox::new();
+    fs::create_dir_all(home.path(".cargo/bin")).unwrap();
+    symlink(env!("CARGO_BIN_EXE_redlock"), home.path(".cargo/bin/redlock")).unwrap();
+    home.write("lock.toml", &config(&fleet.urls(), ""));
+    let program = home.write("report.sh", "#!/bin/sh\necho runs\n");
+    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+
+    let line = COMMANDS.lines().find_map(|line| line.strip_prefix("0 3 * * * ")).unwrap();
+    let mut job = Command::new("/bin/sh");
+    job.args(["-c", line]).stdin(Stdio::null());
+    job.env_clear().env("HOME", home.path("")).env("PATH", "/usr/bin:/bin");
+
+    assert_eq!(finish(&mut job).exits(0).stdout, "runs\n");
+    assert_eq!(finish(&mut job).exits(0).stdout, "");
 }
 
 #[test]
