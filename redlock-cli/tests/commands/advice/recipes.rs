@@ -13,13 +13,17 @@ use crate::support::{Process, Sandbox, client, config, eventually, finish, fleet
 const ELECTIONS: &str = include_str!("../../../../docs/elections.md");
 const COMMANDS: &str = include_str!("../../../../docs/commands.md");
 
+fn write_program(sandbox: &Sandbox, name: &str, script: &str) {
+    let program = sandbox.write(name, &format!("#!/bin/sh\n{script}\n"));
+    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+}
+
 /// The line of a page that contains `part`. Its last word names a program, which gets this script.
 fn recipe(page: &str, part: &str, script: &str, fleet: &RedisFleet, sandbox: &Sandbox) -> Command {
     let line = page.lines().find(|line| line.starts_with("redlock ") && line.contains(part)).unwrap();
     let words: Vec<&str> = line.split(' ').skip(1).collect();
 
-    let program = sandbox.write(words.last().unwrap(), &format!("#!/bin/sh\n{script}\n"));
-    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+    write_program(sandbox, words.last().unwrap(), script);
 
     let mut command = on(fleet, &words);
     command.current_dir(sandbox.path(""));
@@ -33,8 +37,7 @@ fn crontab_line_runs_the_job_once_with_only_the_variables_of_cron() {
     fs::create_dir_all(home.path(".cargo/bin")).unwrap();
     symlink(env!("CARGO_BIN_EXE_redlock"), home.path(".cargo/bin/redlock")).unwrap();
     home.write("lock.toml", &config(&fleet.urls(), ""));
-    let program = home.write("report.sh", "#!/bin/sh\necho runs\n");
-    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+    write_program(&home, "report.sh", "echo runs");
 
     let line = COMMANDS.lines().find_map(|line| line.strip_prefix("0 3 * * * ")).unwrap();
     let mut job = Command::new("/bin/sh");
@@ -81,8 +84,7 @@ fn import(file: &str, fleet: &RedisFleet, sandbox: &Sandbox) -> Process {
 fn slots_choose_the_account_and_each_file_is_imported() {
     let fleet = fleet(1);
     let sandbox = Sandbox::new();
-    let program = sandbox.write("import", "#!/bin/sh\necho \"$2\"; read go; echo \"$3\" >>imported\n");
-    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+    write_program(&sandbox, "import", "echo \"$2\"; read go; echo \"$3\" >>imported");
 
     let mut running = ["a", "b", "c"].map(|file| import(file, &fleet, &sandbox));
     let mut accounts = running.each_mut().map(Process::line);
