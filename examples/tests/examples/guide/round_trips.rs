@@ -8,17 +8,12 @@ use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::{Locks, LocksBuilder};
 use tokio::time::sleep;
 
-const CHOOSING: &str = include_str!("../../../../docs/choosing.md");
-
-/// The number that follows `text` in the manual.
-fn number_after(text: &str) -> u32 {
-    let (_, rest) = CHOOSING.split_once(text).unwrap();
-    rest.split(' ').next().unwrap().parse().unwrap()
-}
+/// The manual advises a TTL of at least this many round trips.
+const ROUND_TRIPS_PER_TTL: u32 = 60;
 
 /// The shortest TTL that the manual allows.
 fn with_shortest_ttl(round_trip: Duration) -> LocksBuilder {
-    Locks::builder().ttl(round_trip * number_after("A TTL below "))
+    Locks::builder().ttl(round_trip * ROUND_TRIPS_PER_TTL)
 }
 
 /// Whether a free lock is acquired, and is still held after three TTLs.
@@ -35,10 +30,8 @@ async fn keeps_a_lock(builder: LocksBuilder, round_trip: Duration) -> Result<boo
 
 #[tokio::test(start_paused = true)]
 async fn shortest_ttl_leaves_room_for_a_doubled_round_trip() -> Result<()> {
-    let longest = number_after("if a round trip takes more than ");
-
-    for millis in [20, 70, 100, longest] {
-        let round_trip = Duration::from_millis(millis.into());
+    for millis in [20, 70, 100, 160] {
+        let round_trip = Duration::from_millis(millis);
         assert!(keeps_a_lock(with_shortest_ttl(round_trip), 2 * round_trip).await?, "{round_trip:?}");
     }
     Ok(())

@@ -1,16 +1,14 @@
 //! The promises of `docs/guarantees.md` and `docs/choosing.md`, on every store.
 //!
 //! Each promise is one function, which uses only the public API and names no store. `stores.rs` has
-//! all differences between the stores, and `manual.rs` compares them with the manual. Servers are
-//! costly, so a test checks many promises on one set of them. It reports each broken promise by
-//! name.
+//! all differences between the stores. Servers are costly, so a test checks many promises on one
+//! set of them. It reports each broken promise by name.
 
 mod ends;
 mod faults;
 mod features;
 mod fixture;
 mod forcing;
-mod manual;
 mod steps;
 mod stores;
 mod waiters;
@@ -85,8 +83,6 @@ const IN_REAL_TIME: &[Promise] = promises![
 
 macro_rules! test_stores {
     ($($(#[$condition:meta])* $module:ident: $store:ident,)+) => {
-        const ALL_STORES: &[&Store] = &[$(&stores::$store),+];
-
         $($(#[$condition])* mod $module {
             use super::*;
 

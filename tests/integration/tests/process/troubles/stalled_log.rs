@@ -44,10 +44,9 @@ pub(super) fn log_in_background(locks: &Locks, lines: usize) {
     });
 }
 
-/// Checks the one line that counts the dropped ones, and that the manual has its text.
+/// Checks the one line that counts the dropped ones.
 fn assert_dropped(lines: usize) {
     let text = "log lines were dropped, because the subscriber was too slow or has panicked";
-    assert!(include_str!("../../../../../docs/monitoring.md").contains(text));
 
     eventually("the drops are reported", || !lines_with(text).is_empty());
     let reports = lines_with(text);

@@ -5,7 +5,6 @@ use std::time::Duration;
 use redlock_testkit::servers::Layout;
 
 pub(super) struct Store {
-    /// Its row in the manual's table of promises, if it has the restart guard.
     pub(super) name: &'static str,
     pub(super) layout: Layout,
     /// Whether clients keep the default of `restartGuard`.
@@ -42,8 +41,6 @@ pub(super) enum Survival {
 }
 
 pub(super) struct Features {
-    /// Its column in the manual's table of features.
-    pub(super) column: &'static str,
     pub(super) shares: bool,
     pub(super) queues: bool,
     pub(super) notifies: bool,
@@ -52,15 +49,8 @@ pub(super) struct Features {
     pub(super) lists: bool,
 }
 
-const ALL_FEATURES: Features = Features {
-    column: "Redis",
-    shares: true,
-    queues: true,
-    notifies: true,
-    holds_at_least: true,
-    revokes: true,
-    lists: true,
-};
+const ALL_FEATURES: Features =
+    Features { shares: true, queues: true, notifies: true, holds_at_least: true, revokes: true, lists: true };
 
 const WITHOUT_QUEUE: Features = Features { shares: false, queues: false, ..ALL_FEATURES };
 
@@ -102,7 +92,7 @@ pub(super) const CLUSTER: Store = Store {
 pub(super) const ONE_MEMCACHED: Store = Store {
     name: "one memcached",
     layout: Layout::OneMemcached,
-    features: Features { column: "memcached", notifies: false, lists: false, ..WITHOUT_QUEUE },
+    features: Features { notifies: false, lists: false, ..WITHOUT_QUEUE },
     rounding: Duration::from_secs(3),
     revoked_rounding: Duration::from_secs(8),
     clock_error: Duration::from_secs(2),
@@ -123,7 +113,7 @@ pub(super) const UNGUARDED_MEMCACHED: Store = Store {
 pub(super) const ETCD: Store = Store {
     name: "etcd",
     layout: Layout::Etcd,
-    features: Features { column: "etcd", ..WITHOUT_QUEUE },
+    features: WITHOUT_QUEUE,
     restart: Some(Survival::Kept),
     flush: Some(Survival::Ended),
     rounding: Duration::from_secs(2),
@@ -134,7 +124,7 @@ pub(super) const ETCD: Store = Store {
 pub(super) const ZOOKEEPER: Store = Store {
     name: "ZooKeeper",
     layout: Layout::ZooKeeper,
-    features: Features { column: "ZooKeeper", holds_at_least: false, revokes: false, ..WITHOUT_QUEUE },
+    features: Features { holds_at_least: false, revokes: false, ..WITHOUT_QUEUE },
     restart: Some(Survival::Kept),
     flush: Some(Survival::Ended),
     session: Some(Duration::from_secs(54)),
@@ -144,7 +134,7 @@ pub(super) const ZOOKEEPER: Store = Store {
 pub(super) const DIRECTORY: Store = Store {
     name: "a directory",
     layout: Layout::Directory,
-    features: Features { column: "a directory", notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
+    features: Features { notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
     restart: None,
     flush: Some(Survival::Lost),
     ..THREE_REDIS

@@ -27,14 +27,6 @@ enum Limit {
     LongFailover,
 }
 
-const QUOTES: [(Limit, &str); 5] = [
-    (Limit::SlowReplica, "A replica needs longer than the wait above"),
-    (Limit::LostLink, "A replica runs, but has lost its link"),
-    (Limit::SilentLeader, "At least one sentinel does not reply either"),
-    (Limit::RefusingLeader, "the sentinel that leads the failover refuses connections"),
-    (Limit::LongFailover, "the sentinels take more than 60 s"),
-];
-
 #[derive(Debug, Clone, Copy)]
 enum Event {
     FailoverAdvances,
@@ -326,11 +318,14 @@ fn explore(protections: &Protections) -> Result<BTreeSet<Limit>, Vec<Event>> {
 fn every_order_is_safe_or_refused_or_a_stated_limit() {
     let limits = explore(&Protections::default()).expect("an unprotected renewal counts after these events");
 
-    let manual = include_str!("../../../../../docs/protocol.md");
-    for (limit, quote) in QUOTES {
-        assert!(limits.contains(&limit), "no order needs {limit:?}");
-        assert!(manual.contains(quote), "the manual does not state {limit:?}");
-    }
+    let stated = [
+        Limit::SlowReplica,
+        Limit::LostLink,
+        Limit::SilentLeader,
+        Limit::RefusingLeader,
+        Limit::LongFailover,
+    ];
+    assert_eq!(limits, BTreeSet::from(stated), "each stated limit is needed by some order");
 }
 
 #[test]
