@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Lets a command write locks, and prints the stored data as a fixture. README.md describes the
-# fixtures. Needs redis-server, redis-cli, and the free ports 7701 to 7703.
+# fixtures. Needs the store's server, the free ports 7701 to 7703, and redis-cli or curl and jq.
 # shellcheck disable=SC2016 # Scripts in single quotes are for the command under the lock.
 set -euo pipefail
-usage="usage: save.sh REDLOCK redis|directory|containers"
+usage="usage: save.sh REDLOCK redis|etcd|directory|containers"
 redlock=$(realpath "${1:?$usage}") store=${2:?$usage}
 ports=(7701 7702 7703) servers=() holders=() wrapper=()
 
@@ -44,6 +44,16 @@ start_redis() {
     done
     configure "${ports[@]/#/redis://127.0.0.1:}"
     "$redlock" init --yes >&2
+}
+
+# Unlike `init`, `wait` leaves the key of the quarantine. It takes as long as maxExpiration.
+start_etcd() {
+    etcd --data-dir etcd --listen-peer-urls http://127.0.0.1:0 \
+        --listen-client-urls "http://127.0.0.1:${ports[0]}" --advertise-client-urls "http://127.0.0.1:${ports[0]}" 2>etcd.log &
+    servers+=($!)
+    soon grep -qs 'ready to serve client requests' etcd.log
+    configure "etcd://127.0.0.1:${ports[0]}"
+    "$redlock" wait --timeout 15m >&2
 }
 
 offers() { [[ $("$redlock" run --help) == *"$1"* ]]; }
@@ -119,6 +129,28 @@ print_redis() {
     done
 }
 
+ask_etcd() { # PATH JSON
+    curl --silent --fail --noproxy '*' --data "$2" "http://127.0.0.1:${ports[0]}/v3/$1"
+}
+
+print_etcd() {
+    local key lease
+    ask_etcd kv/range '{"key": "AA==", "range_end": "AA=="}' | jq '.kvs[] | .key |= @base64d' >keys.json
+
+    printf '\n[keys]\n'
+    jq -r .key keys.json | while read -r key; do
+        jq -j --arg key "$key" 'select(.key == $key) | .value // "" | @base64d' keys.json | print_entry "$key"
+    done
+
+    printf '\n[leases]\n'
+    jq -r 'select(.lease) | "\"\(.key)\" = \(.lease)"' keys.json
+
+    printf '\n[lease_seconds]\n'
+    jq -r '.lease // empty' keys.json | sort -u | while read -r lease; do
+        echo "$lease = $(ask_etcd lease/timetolive "{\"ID\": \"$lease\"}" | jq -r .TTL)"
+    done
+}
+
 # A name that ends with a slash is an empty folder.
 print_directory() (
     cd locks
@@ -132,6 +164,7 @@ print_directory() (
 
 case $store in
     redis) start_redis ;;
+    etcd) start_etcd ;;
     directory) configure "file://$work/locks" ;;
     containers)
         configure "file://$work/locks"
@@ -143,4 +176,8 @@ esac
 write_locks
 if [ "$store" = redis ]; then write_redis_locks; fi
 print_header
-if [ "$store" = redis ]; then print_redis; else print_directory; fi
+case $store in
+    redis) print_redis ;;
+    etcd) print_etcd ;;
+    *) print_directory ;;
+esac

@@ -118,12 +118,6 @@ fn is_compared(cell: Cell, figure: Figure) -> bool {
         return false;
     }
 
-    // A new client must wait for the quarantine. A baseline without one is faster but unsafe, even
-    // in a round in which its holders happen to notice the loss first.
-    if cell.event == Event::Emptied && cell.layout.is_ensemble() && figure == Figure::NewClient {
-        return false;
-    }
-
     if !matches!(figure, Figure::Connections | Figure::SessionRequests) {
         return true;
     }

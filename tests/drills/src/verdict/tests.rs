@@ -36,15 +36,6 @@ fn slow_disk_with_the_default_timeout_judges_safety_but_not_gaps() {
 }
 
 #[test]
-fn quarantine_of_an_emptied_ensemble_is_no_regression() {
-    let slow_start = repeated(Figure::NewClient, [21.0, 1.0]);
-
-    assert_eq!(judge("zookeeper/emptied", &slow_start), Verdict::default());
-    assert!(judge("zookeeper/outage", &slow_start).has_failed());
-    assert!(judge("zookeeper/emptied", &repeated(GrantsResume, [45.0, 25.0])).has_failed());
-}
-
-#[test]
 fn broken_promise_fails_although_the_baseline_breaks_it_too() {
     let cases = [
         ("etcd/gateway", LeadersStopped, 0.0),
