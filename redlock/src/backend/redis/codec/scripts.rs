@@ -12,6 +12,9 @@
 //! condition also needs a rule in `tests/integration/tests/scripts`, which `.ci/mutation/lua`
 //! checks.
 //!
+//! A script formats each number that it computes for a command. Redis 7.2.0 to 7.2.4 would write a
+//! multiple of 10^8 with an exponent, which no command accepts as an integer.
+//!
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
 //! The first argument is packed. It starts with the [call id](super::call_id) and the *base*, which

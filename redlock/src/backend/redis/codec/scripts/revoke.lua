@@ -15,6 +15,6 @@ local left = holder and call('PTTL', key) or 0
 local old, old_text = read_counter(counter_key)
 if not old then return invalid_counter(counter_key) end
 local counter = math.max(old, token)
-call('SET', key, tombstone, 'PX', math.max(left, tonumber(ttl)))
+call('SET', key, tombstone, 'PX', string.format('%.0f', math.max(left, tonumber(ttl))))
 write_counter(counter_key, counter, keep, token, token_text, old_text)
 return granted(counter, token)

@@ -33,10 +33,10 @@ local function write_counter(counter_key, counter, keep, token, token_text, old_
     -- If the counter is ahead of the clock, keep it longer, until every accepted hint would give a
     -- greater token.
     if is_ahead then keep = keep + math.ceil((counter - now) / MICROS_PER_MILLI) end
-    call('SET', counter_key, text, 'PX', keep)
+    call('SET', counter_key, text, 'PX', string.format('%.0f', keep))
     -- Track the highest of these counters, because a node that loses its data must restart above
     -- those of all other nodes.
     if is_ahead and MARKER and counter > tonumber(call('GET', TOP_KEY) or 0) then
-        call('SET', TOP_KEY, counter)
+        call('SET', TOP_KEY, string.format('%.0f', counter))
     end
 end

@@ -74,7 +74,8 @@ local function write_readers(key, value, latest, had_entry)
         if not redis.pcall('SET', key, value, 'PXAT', ends).err then return end
         -- A server that is out of memory still accepts PEXPIRE, and then allows the script's later
         -- writes. This lets readers renew and release on such a server.
-        call('PEXPIRE', key, math.max(call('PTTL', key), latest - math.floor(now / MICROS_PER_MILLI)) + 1)
+        local left = math.max(call('PTTL', key), latest - math.floor(now / MICROS_PER_MILLI))
+        call('PEXPIRE', key, string.format('%.0f', left + 1))
     end
     call('SET', key, value, 'PXAT', ends)
 end

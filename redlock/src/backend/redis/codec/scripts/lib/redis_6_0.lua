@@ -10,12 +10,12 @@ end
 -- a move to another clock. So the expiry is set again if the clock has ticked meanwhile.
 local function set_until(call, key, value, ends, ...)
     local started = clock_millis()
-    local reply = call('SET', key, value, 'PX', math.max(1, ends - started), ...)
+    local reply = call('SET', key, value, 'PX', string.format('%.0f', math.max(1, ends - started)), ...)
     if not reply or reply.err then return reply end
     for _ = 1, 3 do
         local earlier = started
         started = clock_millis()
-        if started == earlier then break else server.call('PEXPIRE', key, math.max(1, ends - started)) end
+        if started == earlier then break else server.call('PEXPIRE', key, string.format('%.0f', math.max(1, ends - started))) end
     end
     return reply
 end
