@@ -11,6 +11,7 @@ pub(super) mod job;
 mod job_control;
 pub(super) mod late_exit;
 pub(super) mod lifecycle;
+mod log_readers;
 mod recipients;
 mod stop;
 pub(super) mod supervisor;

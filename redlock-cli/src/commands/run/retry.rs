@@ -10,11 +10,11 @@ pub(super) struct RetryArgs {
     /// failed one
     ///
     /// A command has failed if it cannot be started, dies of a signal or with its machine, reaches
-    /// --max-time, loses the lock, has a process that needs SIGKILL, or exits with a code other
-    /// than 0. One that handles your SIGTERM and exits with 0 has succeeded. redlock records the
-    /// success before it releases the lock, and does not rerun the command itself. If too few nodes
-    /// reply for several seconds, it warns that the job may run again. The exit code stays the
-    /// same.
+    /// --max-time, loses the lock, leaves work behind that has to be stopped, has a process that
+    /// needs SIGKILL, or exits with a code other than 0. One that handles your SIGTERM and exits
+    /// with 0 has succeeded. redlock records the success before it releases the lock, and does not
+    /// rerun the command itself. If too few nodes reply for several seconds, it warns that the job
+    /// may run again. The exit code stays the same.
     #[arg(long, requires = "once_per")]
     retry_failed: bool,
 }

@@ -63,6 +63,8 @@ pub(super) enum Event {
     StopSignal(Signal),
     /// The command itself has ended, with this code.
     Exited(u8),
+    /// A process that does work of the command is about to get a request to stop.
+    WorkStopped,
     /// Processes still run. It comes after each wake-up.
     Tick(Option<Reporter>),
     /// The result of [`Action::Inspect`].
@@ -120,6 +122,18 @@ enum MaxTime {
     Exceeded,
 }
 
+/// What has become of the processes that a command has left behind.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leftovers {
+    /// The command runs, or has exited after a request to stop. Its own code then says whether it
+    /// has succeeded.
+    Irrelevant,
+    /// The command has exited by itself, so they may be part of its work.
+    Undisturbed,
+    /// Such work was stopped before it had finished.
+    Stopped,
+}
+
 /// One run of the command. Other modules only read the fields.
 pub(super) struct Lifecycle {
     margins: Margins,
@@ -128,6 +142,7 @@ pub(super) struct Lifecycle {
     max_time: MaxTime,
     /// Whether the command was stopped because it had stalled, or somebody else has killed it.
     has_failed: bool,
+    leftovers: Leftovers,
     pub(super) lock: LockPhase,
     pub(super) stop: Stop,
     /// The signal of the latest request to stop.
@@ -150,6 +165,7 @@ impl Lifecycle {
             renew_limit: job.renew_limit,
             started: now,
             has_failed: false,
+            leftovers: Leftovers::Irrelevant,
             max_time: job.max_time.map_or(MaxTime::Off, |time| MaxTime::Due(now.saturating_add(time), time)),
             lock: LockPhase::Held,
             stop: Stop::new(margins.grace, stop_timeout),
@@ -211,6 +227,12 @@ impl Lifecycle {
                 let was_stop_under_way = self.stop.stage() != Stage::Running;
                 self.has_failed |= code == killed_code() && !was_stop_under_way;
                 self.exit_code = Some(code);
+                Vec::new()
+            }
+            Event::WorkStopped => {
+                if self.leftovers == Leftovers::Undisturbed {
+                    self.leftovers = Leftovers::Stopped;
+                }
                 Vec::new()
             }
 
@@ -275,6 +297,11 @@ impl Lifecycle {
 
     /// Takes the action of the stop that is due.
     fn escalate(&mut self, alive: Alive, now: Instant) -> Vec<Action> {
+        // The exit alone would not show this, because the report of a signal can arrive after it.
+        if self.stop.stage() == Stage::Running && alive == Alive::Others {
+            self.leftovers = Leftovers::Undisturbed;
+        }
+
         match self.stop.handle(alive, now) {
             None => Vec::new(),
             Some(stop::Action::Terminate(Scope::Steps)) => vec![Action::Terminate(Scope::Steps)],
@@ -381,8 +408,9 @@ impl Lifecycle {
         }
 
         match self.exit_code {
-            // A killed process has not finished its work, so this is no success.
+            // A process that was killed or stopped has not finished its work, so this is no success.
             Some(0) if self.stop.stage() == Stage::Killed => killed_code(),
+            Some(0) if self.leftovers == Leftovers::Stopped => exit::signal_code(Signal::TERM.as_raw()),
             Some(code) => code,
             None => killed_code(),
         }

@@ -7,6 +7,9 @@
 //! The steps of a shell script get SIGTERM after half of the time. All other processes get it
 //! when the service has exited, or when a tenth of the time is left. With a limit below 10 s, they
 //! get the last second, but at most the last quarter.
+//!
+//! Only the [readers of a log](super::log_readers) come later. They get half of the time that is then
+//! left, or half of the grace if that is less.
 
 use std::time::Duration;
 
@@ -47,6 +50,8 @@ pub(super) enum Stage {
     /// The steps of scripts got SIGTERM. A shell runs its trap only when its current step has
     /// ended.
     StepsTerminated,
+    /// Every process got SIGTERM, except the readers of a log. They have until then to exit.
+    WritersTerminated(Instant),
     /// Every process got SIGTERM.
     AllTerminated,
     /// Every process got SIGKILL.
@@ -61,7 +66,8 @@ pub(super) enum Action {
     Kill(Limit),
 }
 
-/// The processes that get SIGTERM, unless they have got it before.
+/// The processes that get SIGTERM, unless they have got it before. Only the last scope has the
+/// readers of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     /// The steps of scripts.
@@ -72,6 +78,8 @@ pub(super) enum Scope {
     Rest,
     /// Those that the command has left, although nobody has asked for a stop.
     Orphans,
+    /// The readers of a log that have not exited after their writers.
+    LogReaders,
 }
 
 /// A time limit that has begun, and the option that has set it.
@@ -154,17 +162,25 @@ impl Stop {
         }
 
         let action = self.due_action(alive, now)?;
-        self.stage = match action {
-            Action::Terminate(Scope::Steps) => Stage::StepsTerminated,
-            Action::Terminate(_) => Stage::AllTerminated,
-            Action::Kill(_) => Stage::Killed,
-        };
 
         // Only the service may take unlimited time, and not the processes that it has left.
         if self.limit.is_none() {
             self.limit_to("--grace", self.grace, now);
         }
+
+        self.stage = match action {
+            Action::Terminate(Scope::Steps) => Stage::StepsTerminated,
+            Action::Terminate(Scope::LogReaders) => Stage::AllTerminated,
+            Action::Terminate(_) => Stage::WritersTerminated(now.saturating_add(self.time_for_readers(now))),
+            Action::Kill(_) => Stage::Killed,
+        };
         Some(action)
+    }
+
+    /// How long the readers of a log may run after the other processes have got SIGTERM.
+    fn time_for_readers(&self, now: Instant) -> Duration {
+        let left = self.limit.map_or(self.grace, |limit| limit.end.saturating_since(now));
+        left.min(self.grace) / 2
     }
 
     pub(super) fn is_kill_due(&self, now: Instant) -> bool {
@@ -204,6 +220,9 @@ impl Stop {
             Stage::Orphans(until) => [Some((until, Action::Terminate(Scope::Orphans))), all, kill],
             Stage::Requested => [steps, all, kill],
             Stage::StepsTerminated => [None, all, kill],
+            Stage::WritersTerminated(until) => {
+                [None, Some((until, Action::Terminate(Scope::LogReaders))), kill]
+            }
             Stage::AllTerminated => [None, None, kill],
             Stage::Running | Stage::Killed => [None; 3],
         };
@@ -242,6 +261,7 @@ mod tests {
                 .handle(if now < service_exits { Alive::Service } else { Alive::Others }, at(now))?
             {
                 Action::Terminate(Scope::Steps) => "steps",
+                Action::Terminate(Scope::LogReaders) => "readers",
                 Action::Terminate(_) => "all",
                 Action::Kill(_) => "kill",
             };
@@ -254,7 +274,7 @@ mod tests {
     #[test]
     fn every_limit_terminates_before_it_kills() {
         for cause in [Cause::Signal, Cause::Failure] {
-            assert_eq!(actions(Some(30), &[(0, cause)], NEVER), "steps 15, all 27, kill 30");
+            assert_eq!(actions(Some(30), &[(0, cause)], NEVER), "steps 15, all 27, readers 29, kill 30");
         }
         for cause in [Cause::Failure, Cause::LockEnds(at(99))] {
             assert_eq!(actions(None, &[(0, cause)], NEVER), "steps 4, all 7, kill 8");
@@ -263,9 +283,9 @@ mod tests {
 
     #[test]
     fn others_follow_the_service() {
-        assert_eq!(actions(None, &[(0, Cause::Signal)], 50), "all 50, kill 58");
-        assert_eq!(actions(Some(30), &[(0, Cause::Signal)], 2), "all 2, kill 30");
-        assert_eq!(actions(Some(30), &[], 2), "all 10, kill 18");
+        assert_eq!(actions(None, &[(0, Cause::Signal)], 50), "all 50, readers 54, kill 58");
+        assert_eq!(actions(Some(30), &[(0, Cause::Signal)], 2), "all 2, readers 6, kill 30");
+        assert_eq!(actions(Some(30), &[], 2), "all 10, readers 14, kill 18");
     }
 
     #[test]

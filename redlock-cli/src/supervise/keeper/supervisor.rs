@@ -18,7 +18,8 @@ use crate::supervise::system::{self, process::Process};
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too
-    /// long. It is never 0 if a process had to be killed.
+    /// long. It is never 0 if a process had to be killed, or if work that the command has left behind
+    /// had to be stopped.
     pub(crate) exit_code: u8,
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
@@ -64,6 +65,9 @@ impl Supervisor<'_> {
             match action {
                 Action::FindService { signal, is_first } => {
                     self.tree.find_service(signal, is_first, self.lifecycle.leaves_services);
+                    if self.tree.service().iter().any(|process| self.tree.is_work(process)) {
+                        self.handle(Event::WorkStopped);
+                    }
                 }
                 Action::TerminateService { is_first } => self.tree.terminate_service(is_first),
                 Action::Inspect => self.handle(Event::Inspected(self.inspect())),
@@ -102,11 +106,18 @@ impl Supervisor<'_> {
     }
 
     fn terminate(&mut self, scope: Scope) {
-        if scope == Scope::Steps {
-            return self.tree.terminate_steps();
+        let processes = match scope {
+            Scope::Steps => return self.tree.terminate_steps(),
+            Scope::LogReaders => self.tree.log_readers(),
+            Scope::All(_) | Scope::Rest | Scope::Orphans => self.tree.all_but_log_readers(),
+        };
+
+        // The group of a process is unknown once it has died.
+        if processes.iter().any(|process| self.tree.is_work(process)) {
+            self.handle(Event::WorkStopped);
         }
 
-        let names = names(self.tree.terminate(&self.tree.processes()));
+        let names = names(self.tree.terminate(&processes));
         self.tree.resume_stopped();
 
         // An interrupted service may still exit with 0, so it needs a warning.
@@ -117,7 +128,8 @@ impl Supervisor<'_> {
             )),
             Scope::Orphans if !names.is_empty() => self.front.warn(format!(
                 "the command has ended, but left processes running: {names}. Stopping them, because they \
-                 may rely on the lock; `redlock run --close` leaves them running"
+                 may rely on the lock. End the script with `wait` to let them finish; `redlock run --close` \
+                 leaves them running"
             )),
             _ => {}
         }

@@ -2,6 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
+use super::log_readers;
 use super::recipients::{Reach, Recipients, Search, steps};
 use crate::supervise::ipc::messages::Target;
 use crate::supervise::signal_rule::Meaning;
@@ -23,12 +24,16 @@ pub(super) struct Tree {
     /// The process group in which the command has started. It may be the caller's, so never signal
     /// it as a whole.
     pub(super) group: Option<Pid>,
+    /// The session in which the command has started. The keeper may leave it.
+    session: Option<i32>,
     /// A child of the keeper that is no part of the command.
     pub(super) listener: Option<Pid>,
     /// The signals that last went to the command's whole group.
     pub(super) group_signals: SignalSet,
     /// The steps that scripts were running at the first request to stop.
     steps: Vec<Process>,
+    /// The processes that were seen to read a log. Their writers may have exited since.
+    log_readers: Vec<Process>,
     asked: Asked,
     asked_before_group_signal: Asked,
     killer: Killer,
@@ -40,9 +45,11 @@ impl Tree {
             command,
             has_exited: false,
             group,
+            session: Process::own().map(|keeper| keeper.session),
             listener: None,
             group_signals: SignalSet::default(),
             steps: Vec::new(),
+            log_readers: Vec::new(),
             asked: Asked::default(),
             asked_before_group_signal: Asked::default(),
             killer: Killer::default(),
@@ -76,6 +83,16 @@ impl Tree {
     /// Whether a process is in the group in which the command has started.
     pub(super) fn is_member(&self, process: &Process) -> bool {
         process.local_pid().is_some_and(|pid| group_of(pid) == self.group)
+    }
+
+    /// Whether a process does work of the command, unlike a daemon that has detached itself.
+    pub(super) fn is_work(&self, process: &Process) -> bool {
+        // timeout(1) leaves the group only so that it can signal its own command.
+        self.is_member(process) || (process.program == "timeout" && !self.is_daemon(process))
+    }
+
+    fn is_daemon(&self, process: &Process) -> bool {
+        self.session.is_some_and(|session| process.session != session)
     }
 
     pub(super) fn is_listener(&self, process: &Process) -> bool {
@@ -131,12 +148,46 @@ impl Tree {
             self.wait_for(process);
         }
 
+        self.record_log_readers(tree);
+
         // Later processes may belong to the clean-up.
         if is_first {
-            let steps = steps(tree, &found.service, Reach::All, Process::is_shell, Process::has_null_input);
-            self.steps = steps.into_iter().cloned().collect();
+            self.steps = self.find_steps(tree, &found.service, Reach::All).into_iter().cloned().collect();
         }
         found
+    }
+
+    fn find_steps<'a>(&self, tree: &'a [Process], service: &[&'a Process], reach: Reach) -> Vec<&'a Process> {
+        let mut found = steps(tree, service, reach, Process::is_shell, Process::has_null_input);
+        found.retain(|step| !self.is_log_reader(step));
+        found
+    }
+
+    fn record_log_readers(&mut self, tree: &[Process]) {
+        for reader in log_readers::find(tree, |process| self.is_daemon(process)) {
+            if !self.is_log_reader(reader) {
+                self.log_readers.push(reader.clone());
+            }
+        }
+    }
+
+    fn is_log_reader(&self, process: &Process) -> bool {
+        self.log_readers.iter().any(|known| known.is(process))
+    }
+
+    /// The running processes, except the readers of a log.
+    pub(super) fn all_but_log_readers(&mut self) -> Vec<Process> {
+        let mut processes = self.processes();
+        self.record_log_readers(&processes);
+        processes.retain(|process| !self.is_log_reader(process));
+        processes
+    }
+
+    /// The readers of a log that still run.
+    pub(super) fn log_readers(&self) -> Vec<Process> {
+        let mut processes = self.processes();
+        processes.retain(|process| self.is_log_reader(process));
+        processes
     }
 
     fn wait_for(&mut self, process: &Process) {
@@ -161,8 +212,7 @@ impl Tree {
 
         // A script that has got SIGTERM before may be cleaning up. Steps that it has started since
         // are spared.
-        let mut current_steps =
-            steps(&tree, &service, Reach::Foreground, Process::is_shell, Process::has_null_input);
+        let mut current_steps = self.find_steps(&tree, &service, Reach::Foreground);
         if service.iter().any(|process| self.was_terminated(process)) {
             current_steps.retain(|step| self.steps.iter().any(|known| known.is(step)));
         }

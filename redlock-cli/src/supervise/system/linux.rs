@@ -208,6 +208,21 @@ impl Process {
         file.file_type().is_fifo().then(|| (file.dev(), file.ino()))
     }
 
+    /// Whether it has this [pipe](Self::pipe) open, and only for writing.
+    pub(crate) fn writes_to(&self, pipe: (u64, u64)) -> bool {
+        let Ok(links) = fs::read_dir(format!("/proc/{}/fd", self.pid)) else { return false };
+
+        for link in links.flatten() {
+            // The permissions of the link are the mode of the open file.
+            let is_write_only = link.metadata().is_ok_and(|link| link.mode() & 0o600 == 0o200);
+            let descriptor = link.file_name().to_str().and_then(|name| name.parse().ok());
+            if is_write_only && descriptor.and_then(|descriptor| self.pipe(descriptor)) == Some(pipe) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Whether its stdin is `/dev/null`, opened only for reading as a shell does it. Container
     /// runtimes open it for writing too.
     pub(crate) fn has_null_input(&self) -> bool {

@@ -92,6 +92,10 @@ impl Process {
         None
     }
 
+    pub(crate) fn writes_to(&self, _pipe: (u64, u64)) -> bool {
+        false
+    }
+
     pub(crate) fn has_null_input(&self) -> bool {
         false
     }

@@ -76,6 +76,75 @@ fn advised_tee_keeps_the_output_of_the_trap() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` shows the pipes.
+fn log_reader_outlives_the_trap() {
+    for prelude in [
+        "exec > >(tee log)",
+        "exec > >(cat | tee log)",
+        "exec > >(while read line; do echo $line; done)",
+        // This reader prints only at the end of its input, after the script has exited.
+        "exec > >(read line; echo $line; lines=$(cat); sleep 0.2; echo $lines)",
+    ] {
+        assert_cleans_up(&[], prelude);
+    }
+}
+
+#[test]
+#[cfg(linux_side)] // Only `/proc` shows the pipes.
+fn log_reader_outlives_the_trap_after_a_signal() {
+    let sandbox = Sandbox::new();
+    // dash moves its own output to another descriptor during the step.
+    let step = "sh -c 'echo ready >&3; exec sleep 1000' >/dev/null";
+    let jobs = [
+        ("bash", format!("exec > >(tee log); {TRAP}; {STEP}")),
+        ("dash", format!("exec 3>&1; mkfifo pipe; cat <pipe & exec >pipe; {TRAP}; {step}")),
+    ]
+    .map(|(shell, script)| start(&sandbox.run(&["--stop-timeout", "6", shell, shell, "-c", &script])));
+
+    jobs.iter().for_each(|job| job.signal(Signal::TERM));
+    assert_eq!(jobs.map(|job| job.finish().exits(0).stdout), ["cleaned\n"; 2]);
+}
+
+/// Fails the check of a leader whose script pipes a step with a trap into `rest`. Returns the output.
+#[cfg(linux_side)]
+fn output_of_stopped_pipeline(rest: &str) -> String {
+    let sandbox = Sandbox::new();
+    sandbox.write("step", &format!("{TRAP}; {STEP}"));
+    let script = format!("trap exit TERM; bash step {rest}");
+    let leader = start(sandbox.redlock("elect", CHECK).args(["bash", "-c", &script]));
+
+    sandbox.write("broken", "");
+    leader.finish().exits(75).stdout
+}
+
+#[test]
+#[cfg(linux_side)] // Only `/proc` shows the pipes.
+fn log_reader_outlives_the_trap_of_a_step() {
+    for rest in ["| tee log", "2>&1 | grep --line-buffered -v Terminated | cat"] {
+        assert_eq!(output_of_stopped_pipeline(rest), "cleaned\n", "{rest}");
+    }
+}
+
+#[test]
+#[cfg(linux_side)] // Only `/proc` tells the background jobs of a script from its steps.
+fn reader_of_data_is_stopped_before_its_input_ends() {
+    let upload = "(read line; echo $line; cat >/dev/null; echo published)";
+    for rest in [format!("| {upload}"), format!("| tee copy | {upload}")] {
+        assert_eq!(output_of_stopped_pipeline(&rest), "", "{rest}");
+    }
+}
+
+#[test]
+fn log_reader_that_runs_on_is_terminated() {
+    let sandbox = Sandbox::new();
+    let script = format!("exec > >(cat; exec sleep 1000); trap 'exit 0' TERM; {STEP} & wait");
+    let job = start(&sandbox.run(&["--grace", "1", "--stop-timeout", "1h", "a", "bash", "-c", &script]));
+
+    job.signal(Signal::TERM);
+    job.finish().exits(0);
+}
+
+#[test]
 #[cfg(target_os = "linux")] // It needs setpriv.
 fn advised_change_of_user_runs_the_trap_as_root() {
     assert_cleans_up(&["setpriv", "--reuid", "daemon", "--regid", "daemon", "--init-groups"], "cd /");

@@ -54,3 +54,70 @@ fn close_frees_the_lock_and_spares_the_service() {
     assert!(is_alive(service));
     send(service, Signal::KILL);
 }
+
+/// A job whose leftover processes get SIGTERM after a second, and SIGKILL after another.
+const PERIODIC: &[&str] = &["--grace", "1", "--once-per", "1h", "--retry-failed"];
+
+#[test]
+fn stopped_background_work_leaves_the_job_due() {
+    let sandbox = Sandbox::new();
+    let cases: &[(&[&str], &str)] = &[
+        (&["plain"], "sleep 1000 &"),
+        (&["substitution"], "echo | tee >(sleep 1000)"),
+        (&["polite"], "(trap 'exit 0' TERM; sleep 1000 & wait) &"),
+        #[cfg(linux_side)] // Only a subreaper finds an orphan in another group.
+        (&["timeout"], "timeout 1000 sleep 1000 &"),
+        #[cfg(linux_side)] // The other side refuses the option.
+        (&["--foreground", "foreground"], "sleep 1000 &"),
+    ];
+    let job = |words: &[&str], script| sandbox.run(&[PERIODIC, words, &["bash", "-c", script]].concat());
+
+    let started: Vec<_> = cases.iter().map(|(words, script)| Process::start(job(words, script))).collect();
+    for (process, (words, _)) in started.into_iter().zip(cases) {
+        process.finish().exits(143).reports("left processes running");
+        finish(job(words, "echo retried")).exits(0).prints("retried");
+    }
+}
+
+#[test]
+fn script_that_waits_as_advised_finishes_its_background_work() {
+    let sandbox = Sandbox::new();
+    let script = "(sleep 0.5; echo uploaded) & wait";
+    finish(sandbox.run(&["--grace", "0.05", "a", "sh", "-c", script])).exits(0).prints("uploaded");
+}
+
+#[test]
+fn leader_with_stopped_background_work_fails() {
+    let sandbox = Sandbox::new();
+    let leaders = [("a", "sleep 1000 &"), ("b", "sleep 1000 & exit 4")].map(|(name, script)| {
+        Process::start(sandbox.redlock("elect", &["--grace", "1", name, "sh", "-c", script]))
+    });
+
+    assert_eq!(leaders.map(|leader| leader.finish().code), [Some(143), Some(4)]);
+}
+
+#[test]
+fn signal_to_background_work_is_no_success() {
+    let sandbox = Sandbox::new();
+    let work = "trap 'exit 0' TERM; while kill -0 $$ 2>/dev/null; do sleep 0.05; done; echo ready";
+    let script = format!("({work}; while :; do sleep 0.05; done) &");
+    let mut job = Process::start(sandbox.run(&["--ttl", "30", "--grace", "12", "a", "sh", "-c", &script]));
+    assert_eq!(job.line(), "ready");
+
+    job.signal(Signal::TERM);
+    job.finish().exits(143);
+}
+
+#[test]
+#[cfg(linux_side)] // Only a subreaper finds a daemon.
+fn stopped_daemon_keeps_the_success() {
+    let sandbox = Sandbox::new();
+    let job = |name, script| sandbox.run(&[PERIODIC, &[name, "bash", "-c", script]].concat());
+    // The second daemon keeps the log open, and with it `tee` running.
+    let cases = [("a", "setsid -f sleep 1000"), ("b", "exec > >(tee log) 2>&1; setsid -f sleep 1000")];
+
+    for (name, process) in cases.map(|(name, script)| (name, Process::start(job(name, script)))) {
+        process.finish().exits(0).reports("left processes running: sleep");
+        finish(job(name, "true")).exits(1);
+    }
+}
