@@ -4,7 +4,7 @@
 //! use redlock_testkit::on_every_redis;
 //! use redlock_testkit::redis_kind::RedisKind;
 //!
-//! // Four tests: `it_answers::on_installed_redis`, `it_answers::on_redis_6_2`...
+//! // Six tests: `it_answers::on_installed_redis`, `it_answers::on_redis_6_2`...
 //! on_every_redis!(it_answers);
 //!
 //! fn it_answers(redis: RedisKind) {
@@ -27,7 +27,11 @@ pub enum RedisKind {
     /// Has no functions, and writes SCRIPT LOAD to its AOF and its replicas.
     Redis6_2,
     Redis8_8,
+    /// Protects the bus of a Cluster by default.
+    Redis8_12,
     Valkey9_1,
+    /// Refuses SCRIPT LOAD when its memory is full.
+    Valkey9_2,
     /// Like the next two, this version is only used to measure I/O threads, which `trustAof`
     /// accepts on it.
     Redis7_2,
@@ -59,8 +63,10 @@ impl RedisKind {
             Self::Redis7_2 => "redis-7.2",
             Self::Redis7_4 => "redis-7.4",
             Self::Redis8_8 => "redis-8.8",
+            Self::Redis8_12 => "redis-8.12",
             Self::Valkey9_0 => "valkey-9.0",
             Self::Valkey9_1 => "valkey-9.1",
+            Self::Valkey9_2 => "valkey-9.2",
         }))
     }
 }
@@ -71,7 +77,7 @@ fn folder() -> PathBuf {
     cache.unwrap_or_default().join("redlock-tests/redis-servers")
 }
 
-/// Makes a test on each of the first four [`RedisKind`]s of every function named, which takes the
+/// Makes a test on each of the first six [`RedisKind`]s of every function named, which takes the
 /// kind. Only the installed server is in the first tier. `run-tests` skips the others by these
 /// names if their server is missing.
 #[macro_export]
@@ -98,9 +104,21 @@ macro_rules! on_every_redis {
             }
 
             #[test]
+            #[ignore = "second tier: needs Redis 8.12"]
+            fn on_redis_8_12() {
+                super::$behaviour(RedisKind::Redis8_12);
+            }
+
+            #[test]
             #[ignore = "second tier: needs Valkey 9.1"]
             fn on_valkey_9_1() {
                 super::$behaviour(RedisKind::Valkey9_1);
+            }
+
+            #[test]
+            #[ignore = "second tier: needs Valkey 9.2"]
+            fn on_valkey_9_2() {
+                super::$behaviour(RedisKind::Valkey9_2);
             }
         }
     )+};

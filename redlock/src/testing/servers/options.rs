@@ -189,7 +189,15 @@ impl RedisOptions {
     }
 
     pub(super) fn password(&self) -> Option<&str> {
-        let at = self.args.iter().rposition(|word| word == "--requirepass")?;
+        self.value_of("--requirepass")
+    }
+
+    pub(super) fn is_cluster_member(&self) -> bool {
+        self.value_of("--cluster-enabled") == Some("yes")
+    }
+
+    fn value_of(&self, name: &str) -> Option<&str> {
+        let at = self.args.iter().rposition(|word| word == name)?;
         self.args.get(at + 1).map(String::as_str)
     }
 }

@@ -1,4 +1,6 @@
+use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use which::{which, which_in};
 
@@ -22,6 +24,17 @@ pub fn redis_is_installed() -> bool {
 /// [`ServerError::NotInstalled`] says what to install.
 pub fn redis() -> Result<PathBuf, ServerError> {
     find(REDIS, INSTALL_REDIS)
+}
+
+/// Whether this server refuses to start as a member of a Cluster without TLS, as Redis does from
+/// 8.12 on. Valkey and many earlier versions reject the directive that allows it.
+pub(super) fn protects_cluster_bus(program: &Path) -> io::Result<bool> {
+    let output = Command::new(program).arg("--version").output()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let Some(version) = text.strip_prefix("Redis server v=") else { return Ok(false) };
+
+    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    Ok(numbers.ge([8, 12]))
 }
 
 const INSTALL_MEMCACHED: &str =

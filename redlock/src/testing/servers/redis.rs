@@ -10,7 +10,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use super::clock::ClockStep;
 use super::home::{Home, failed, impl_process_control};
 use super::resp::Connection;
-use super::{RedisOptions, Reply, ServerError, lock_user, port};
+use super::{RedisOptions, Reply, ServerError, lock_user, port, program};
 
 /// How long a server may take to get ready. It is long because the machine may be busy with other
 /// tests.
@@ -238,10 +238,13 @@ impl RedisServer {
         }
 
         let path = self.directory().join("redis.conf");
-        let text = match &self.options.permissions {
-            Some(permissions) => lock_user::directive(permissions, &self.password),
-            None => String::new(),
-        };
+        let mut text = String::new();
+        if self.options.is_cluster_member() && program::protects_cluster_bus(&self.program)? {
+            text += "cluster-bus-port-protected-mode no\n";
+        }
+        if let Some(permissions) = &self.options.permissions {
+            text += &lock_user::directive(permissions, &self.password);
+        }
         fs::write(&path, text)?;
         Ok(path)
     }

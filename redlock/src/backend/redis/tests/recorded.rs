@@ -26,8 +26,17 @@ macro_rules! recordings {
     };
 }
 
-pub(crate) const RECORDINGS: [Recording; 7] =
-    recordings!("redis-6.2", "redis-7.0", "redis-7.2", "redis-7.4", "redis-8.8", "valkey-9.0", "valkey-9.1");
+pub(crate) const RECORDINGS: [Recording; 9] = recordings!(
+    "redis-6.2",
+    "redis-7.0",
+    "redis-7.2",
+    "redis-7.4",
+    "redis-8.8",
+    "redis-8.12",
+    "valkey-9.0",
+    "valkey-9.1",
+    "valkey-9.2"
+);
 
 impl Recording {
     /// One section, with the line endings of the protocol.

@@ -1,7 +1,7 @@
 //! Independent Redis masters, Sentinel and Cluster.
 
 use anyhow::Result;
-use redlock::testing::servers::{RedisSentinels, redis_program};
+use redlock::testing::servers::{RedisSentinels, RedisServer, redis_program};
 use redlock_testkit::servers::wait_until;
 use redlock_testkit::support::Certificates;
 
@@ -110,6 +110,13 @@ impl Store for Sentinel {
     }
 }
 
+/// From Redis 8.12 on, a member without TLS starts only if this setting is off.
+const BUS_PROTECTION: &str = "cluster-bus-port-protected-mode";
+
+fn has_setting(name: &str) -> Result<bool> {
+    Ok(!RedisServer::start()?.command(&["CONFIG", "GET", name])?.texts().is_empty())
+}
+
 /// Three masters, and a replica of the first one.
 pub(super) struct Cluster {
     pub(super) fails_over: bool,
@@ -127,6 +134,9 @@ impl Store for Cluster {
     fn launch(&self, machine: &mut Machine) -> Result<()> {
         // A Cluster lists a replica only after that has received something, such as a ping.
         let mut lines = vec!["cluster-enabled yes\nrepl-ping-replica-period 1".to_owned()];
+        if has_setting(BUS_PROTECTION)? {
+            lines.push(format!("{BUS_PROTECTION} no"));
+        }
         if self.fails_over {
             lines.push(format!("cluster-node-timeout {FAILURE_TIMEOUT_MS}"));
         }

@@ -19,8 +19,10 @@ fn probe_reports_process_and_version(redis: RedisKind) {
         RedisKind::Redis7_2 => "7.2.",
         RedisKind::Redis7_4 => "7.4.",
         RedisKind::Redis8_8 => "8.8.",
+        RedisKind::Redis8_12 => "8.12.",
         RedisKind::Valkey9_0 => "9.0.",
         RedisKind::Valkey9_1 => "9.1.",
+        RedisKind::Valkey9_2 => "9.2.",
     };
     assert!(version.starts_with(expected), "{version}");
     let info = say(&server, &["INFO", "server"]);
