@@ -2,6 +2,8 @@
 //!
 //! `tests/compat/formats/README.md` describes the fixtures.
 
+#[cfg(feature = "etcd")]
+mod etcd_node;
 mod file_node;
 mod fixture;
 mod redis_node;

@@ -13,7 +13,7 @@ use redlock_testkit::support::patient;
 use toml::{Table, Value};
 
 /// The `maxExpiration` of `save.sh`.
-const MAX_TTL: Duration = Duration::from_secs(600);
+pub(super) const MAX_TTL: Duration = Duration::from_secs(600);
 
 pub(super) struct Fixture {
     name: String,
@@ -69,7 +69,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat/formats")
 }
 
-fn number(value: &Value) -> u64 {
+pub(super) fn number(value: &Value) -> u64 {
     value.as_integer().unwrap().try_into().unwrap()
 }
 
