@@ -14,13 +14,17 @@ use crate::protocol::safety::eviction::may_have_evicted;
 
 type Stats = [(String, String)];
 
+/// The default of `ext_item_size`. A lock is smaller than that, so it stays in memory.
+const DEFAULT_EXT_ITEM_SIZE: u64 = 512;
+
 /// Whether an acquire must read the counters of a server with these settings.
 pub(super) fn needs_counters(settings: &Stats, config: &MemcachedConfig) -> bool {
     !config.allow_eviction && field(settings, "evictions") != Some("off")
 }
 
 pub(super) fn has_evicted(stats: &Stats) -> bool {
-    may_have_evicted(number(stats, "evictions"), number(stats, "slab_reassign_evictions_nomem"))
+    let dropped_by_moves = ["slab_reassign_evictions_nomem", "slab_reassign_busy_deletes"];
+    may_have_evicted(number(stats, "evictions"), dropped_by_moves.map(|name| number(stats, name)))
 }
 
 /// The error about a server that has evicted items. It leaves out their number, so that it stays
@@ -28,8 +32,8 @@ pub(super) fn has_evicted(stats: &Stats) -> bool {
 pub(super) fn refusal() -> Finding {
     Code::Eviction
         .error(
-            "has evicted items since its start, and may have evicted a held lock (evictions or \
-             slab_reassign_evictions_nomem is not 0)",
+            "has evicted items since its start, and may have evicted a held lock (evictions, \
+             slab_reassign_evictions_nomem or slab_reassign_busy_deletes is not 0)",
         )
         .with_advice(
             "restart it with -M -o no_slab_reassign, and use it only for locks; \
@@ -43,6 +47,10 @@ pub(super) fn findings(stats: &Stats, settings: &Stats, config: &MemcachedConfig
         return vec![if config.allow_eviction { warning(config) } else { refusal() }];
     }
 
+    if moves_locks_to_disk(stats, settings) {
+        return vec![drops_from_disk()];
+    }
+
     match field(settings, "evictions") {
         Some("off") if field(settings, "slab_reassign") == Some("yes") => {
             vec![Finding::never_evicts(), moves_pages()]
@@ -51,6 +59,22 @@ pub(super) fn findings(stats: &Stats, settings: &Stats, config: &MemcachedConfig
         Some(_) => vec![warning(config)],
         None => vec![Finding::unreadable("evictions", "the server does not report this setting")],
     }
+}
+
+/// Whether extstore is in use, and takes items as small as a lock.
+fn moves_locks_to_disk(stats: &Stats, settings: &Stats) -> bool {
+    let has_extstore = field(stats, "extstore_limit_maxbytes").is_some();
+    has_extstore && number(settings, "ext_item_size").is_some_and(|size| size < DEFAULT_EXT_ITEM_SIZE)
+}
+
+/// extstore drops items even with `-M`, and does not count them as evictions.
+fn drops_from_disk() -> Finding {
+    Code::Eviction
+        .error("moves small items to disk, where it can drop a held lock (extstore with ext_item_size below 512)")
+        .with_advice(
+            "restart it with -o ext_item_size=512; \
+             or accept lost locks: allowEviction = true (allow_eviction(true), --allow-eviction)",
+        )
 }
 
 fn warning(config: &MemcachedConfig) -> Finding {

@@ -61,11 +61,12 @@ impl Eviction {
 
 /// Whether a memcached may have dropped a live item since its start, according to its counters.
 ///
-/// Every version counts its `evictions`, so a missing number proves nothing. Only some versions
-/// count separately the items that they drop to move a page of memory to another item size.
+/// Every version counts its `evictions`, so a missing number proves nothing. Moving a page of memory
+/// to another item size drops items for which there is no room, and items that stay in use. Their
+/// counters depend on the version and on the settings.
 #[cfg(feature = "memcached")]
-pub(crate) fn may_have_evicted(evictions: Option<u64>, dropped_by_moves: Option<u64>) -> bool {
-    evictions != Some(0) || dropped_by_moves.is_some_and(|count| count > 0)
+pub(crate) fn may_have_evicted(evictions: Option<u64>, dropped_by_moves: [Option<u64>; 2]) -> bool {
+    evictions != Some(0) || dropped_by_moves.into_iter().flatten().any(|count| count > 0)
 }
 
 #[cfg(test)]
@@ -100,11 +101,12 @@ mod tests {
     #[test]
     #[cfg(feature = "memcached")]
     fn only_zero_counters_rule_out_an_eviction() {
-        assert!(!may_have_evicted(Some(0), Some(0)));
-        assert!(!may_have_evicted(Some(0), None));
+        assert!(!may_have_evicted(Some(0), [Some(0); 2]));
+        assert!(!may_have_evicted(Some(0), [None; 2]));
 
-        assert!(may_have_evicted(Some(1), Some(0)));
-        assert!(may_have_evicted(Some(0), Some(1)));
-        assert!(may_have_evicted(None, Some(0)));
+        assert!(may_have_evicted(Some(1), [Some(0); 2]));
+        assert!(may_have_evicted(Some(0), [Some(1), Some(0)]));
+        assert!(may_have_evicted(Some(0), [None, Some(1)]));
+        assert!(may_have_evicted(None, [Some(0); 2]));
     }
 }

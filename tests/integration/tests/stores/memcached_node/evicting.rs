@@ -115,6 +115,22 @@ fn each_way_to_allow_eviction_takes_locks_from_a_full_cache() {
 }
 
 #[test]
+fn extstore_is_refused_only_if_it_takes_items_as_small_as_a_lock() {
+    let start = |flags: &[&str]| {
+        let options = ["-M", "-o", "ext_page_size=4,ext_wbuf_size=2,ext_path=extstore:32m"];
+        MemcachedServer::options().args(options).args(flags.iter().copied()).start().unwrap()
+    };
+    let server = start(&["-o", "ext_item_size=64"]);
+
+    let error = block_on(client(&server).build()).unwrap_err().to_string();
+    let (_, advice) = error.split_once("restart it with ").unwrap();
+    let (flags, _) = advice.split_once(';').unwrap();
+
+    try_lock(client(&server).allow_eviction(true));
+    try_lock(client(&start(&Vec::from_iter(flags.split(' ')))));
+}
+
+#[test]
 fn one_evicting_shard_stops_a_start_and_is_named() {
     let servers = [small_server(), small_server()];
     overfill(&servers[1]);
