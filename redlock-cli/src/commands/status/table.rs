@@ -1,7 +1,7 @@
 //! The output for people: tables with aligned columns, and sentences for what does not fit into a
 //! column.
 
-use redlock::node::{Inspection, MemoryStatus, OwnerId, QueuePlace};
+use redlock::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind, OwnerId, QueuePlace};
 use redlock::{FleetView, Holder, Holding, LockView, NodeState, ObstacleKind, Readable};
 
 use crate::duration::{readable, whole_seconds};
@@ -134,12 +134,25 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
         match &node.answer {
             Ok(reply) if reply.held => row.extend(held_cells(reply, winner)),
             Ok(reply) => row.extend(["free".to_owned(), String::new(), token(reply)]),
-            Err(_) => row.push("no reply".to_owned()),
+            Err(error) => row.push(missing_vote(error, view).to_owned()),
         }
         rows.push(row);
     }
     text += &align(&rows);
     text
+}
+
+/// Why a node has not said whether it has the lock.
+fn missing_vote(error: &NodeError, view: &FleetView) -> &'static str {
+    let node = view.nodes.iter().find(|node| node.address == error.node && node.identity.is_ok());
+    let Some(node) = node else { return "no reply" };
+
+    let is_new = matches!(node.memory_status, MemoryStatus::Unmarked(_));
+    match error.kind {
+        NodeErrorKind::Unreachable | NodeErrorKind::Timeout | NodeErrorKind::Disconnected => "no reply",
+        NodeErrorKind::NotReady if is_new || node.quarantined_for.is_some() => "quarantined",
+        _ => "unknown",
+    }
 }
 
 /// The state of a lock according to all nodes together. `all` may have the permits of a semaphore
