@@ -107,7 +107,7 @@ impl From<BuildError> for CliError {
             }
             BuildError::Misconfigured { nodes } => Self::Misconfigured(with_hints(message, &nodes)),
             BuildError::Unguardable { .. } => Self::Misconfigured(hints::append(message, ["restartGuard"])),
-            BuildError::Threads(_) => Self::Other(message),
+            BuildError::LocksHeld { .. } | BuildError::Threads(_) => Self::Other(message),
             BuildError::NotBuilt { feature } => Self::Misconfigured(format!(
                 "this redlock was built without {feature}: install it with `cargo install --path redlock-cli --locked --features {feature}`"
             )),
@@ -134,6 +134,7 @@ impl From<AcquireError> for CliError {
             | AcquireError::DelayTooLong { .. }
             | AcquireError::LeastTimeAboveMax { .. }
             | AcquireError::EndsWithHolder { .. }
+            | AcquireError::PeriodNotKept { .. }
             | AcquireError::CannotListPeriods { .. }
             | AcquireError::NodeSetChanged { .. } => Self::Misconfigured(message),
             _ => Self::Other(message),

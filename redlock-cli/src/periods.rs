@@ -54,3 +54,10 @@ pub(crate) fn error(error: PeriodError) -> CliError {
         _ => CliError::Usage(error.to_string()),
     }
 }
+
+/// The error of a command that has admitted all nodes, but could not copy the records to them.
+pub(crate) fn not_copied(error: &PeriodError) -> CliError {
+    CliError::Unavailable(format!(
+        "every node can grant, but one may lack a record of --once-per, so do not restart another: {error}"
+    ))
+}

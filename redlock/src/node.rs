@@ -38,8 +38,8 @@ use crate::id::{Instant, LockName};
 pub use crate::id::{
     Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, OwnerId, PeriodRecord, Stage,
 };
-pub(crate) use abilities::GuardGap;
 pub use abilities::{Abilities, Durability, LateRequests};
+pub(crate) use abilities::{GuardGap, PeriodLoss};
 pub(crate) use cause::Cause;
 pub use clock::ClockReading;
 pub use description::Description;

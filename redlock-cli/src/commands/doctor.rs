@@ -57,7 +57,7 @@ pub(crate) struct Args {
     /// Print one JSON object, which `redlock man doctor` describes
     #[arg(long)]
     json: bool,
-    /// The lowest severity that makes the command fail. Clients refuse to start on errors
+    /// The lowest severity that makes the command fail. Clients do not use a node with an error
     #[arg(long, value_name = "SEVERITY", value_parser = Lenient(clap::value_parser!(Threshold)), default_value = "warning")]
     fail_on: Threshold,
     /// Do not fail because of findings with this code, such as single-server. Can be repeated

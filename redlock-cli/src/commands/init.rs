@@ -8,9 +8,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use redlock::LocksBuilder;
-use redlock::Quorum;
 use redlock::node::{MemoryStatus, Node, NodeError, Stage};
+use redlock::{BuildError, Locks, LocksBuilder, PeriodError, Quorum};
 
 use crate::commands::doctor::codes;
 use crate::duration::whole_seconds;
@@ -18,6 +17,7 @@ use crate::exit::{self, CliError};
 use crate::listing::is_ensemble;
 use crate::log;
 use crate::output;
+use crate::periods;
 use crate::prompt::confirm;
 use crate::source::{DEFAULT_MAX_TTL, SHUTDOWN_TIMEOUT, Source, stored_max_ttl};
 use state::State;
@@ -41,7 +41,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// Nodes that are already admitted with the same settings stay unchanged, so the command can be
 /// repeated. Unless a maxExpiration is given, it keeps a stored value above 30 s. Directories do
-/// not need init. On ZooKeeper it admits only the configured prefix.
+/// not need init. Like `redlock wait`, it copies the records of --once-per to nodes that lack them.
+/// On ZooKeeper it admits only the configured prefix.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine can read the \
@@ -95,19 +96,33 @@ impl Args {
             let fleet = await_holders(&builder, &nodes, traces).await?;
             if fleet == Fleet::InUse {
                 output::line("The nodes are already admitted, so nothing was changed.");
-                return Ok(ExitCode::SUCCESS);
+                return finish(builder.clone().build().await?).await;
             }
         }
 
         drop(nodes);
-        let locks = builder.clone().init().await?;
+        let locks = match builder.clone().init().await {
+            Err(BuildError::LocksHeld { forced, .. }) if self.force => forced.init().await?,
+            result => result?,
+        };
         let states = State::of_each(&builder, locks.nodes()).await?;
         output::line("Admitted:");
         state::print(&states);
+        finish(locks).await
+    }
+}
 
-        // A ZooKeeper would otherwise keep the session until its timeout.
-        locks.shutdown(SHUTDOWN_TIMEOUT).await;
-        Ok(ExitCode::SUCCESS)
+/// Makes sure that the next restart loses no record of `--once-per`, and closes the client.
+async fn finish(locks: Locks) -> Result<ExitCode, CliError> {
+    let copied = locks.copy_periods().await;
+
+    // A ZooKeeper would otherwise keep the session until its timeout.
+    locks.shutdown(SHUTDOWN_TIMEOUT).await;
+
+    match copied {
+        // Clients start no periods on nodes that cannot list them.
+        Ok(()) | Err(PeriodError::CannotList { .. }) => Ok(ExitCode::SUCCESS),
+        Err(error) => Err(periods::not_copied(&error)),
     }
 }
 

@@ -107,8 +107,9 @@ pub(crate) struct Args {
     /// The period is measured from the job's start, so make it shorter than the schedule: 20h for a
     /// daily job. A skipped run exits as with -n, and -v shows who ran the job and when it is due.
     /// Only --wait waits for the lock, and nothing waits for the period. A failed command still
-    /// consumes its period, unless you pass --retry-failed or run `redlock reset`. A reboot empties
-    /// /run/lock, so --local is refused if it uses that folder.
+    /// consumes its period, unless you pass --retry-failed or run `redlock reset`. A single
+    /// memcached and a directory in memory are refused, because a restart would empty them. That
+    /// includes --local if it uses /run/lock.
     #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
     once_per: Option<Duration>,
     #[command(flatten)]
@@ -278,10 +279,6 @@ impl Args {
     }
 
     fn builder(&self, front: &FrontLink) -> Result<LocksBuilder, CliError> {
-        if self.once_per.is_some() {
-            self.source.ensure_keeps_periods()?;
-        }
-
         let mut builder = self.source.builder()?.holder_pid(front.pid);
         if self.wait_limit().is_some() {
             // The wait for the lock includes the wait for nodes.

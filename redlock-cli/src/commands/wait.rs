@@ -18,6 +18,7 @@ use crate::exit::{self, CliError};
 use crate::hints;
 use crate::log;
 use crate::output;
+use crate::periods;
 use crate::permits::readable_name;
 use crate::source::Source;
 use progress::ProgressDisplay;
@@ -56,7 +57,7 @@ Examples:
   redlock wait --timeout 0 --json
 
 Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, or another restart is not safe yet, \
-78 the configuration is wrong or missing, or clients cannot start until a setting is changed")]
+78 the configuration is wrong or missing, or a node cannot be used until a setting is changed")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: Source,
@@ -156,9 +157,7 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
             }
             Ok(())
         }
-        Err(error) => Err(CliError::Unavailable(format!(
-            "every node can grant, but one may lack a record of --once-per, so do not restart another: {error}"
-        ))),
+        Err(error) => Err(periods::not_copied(&error)),
     }
 }
 

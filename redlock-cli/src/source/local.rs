@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 use redlock::backend::file::FileConfig;
 use rustix::process::geteuid;
 
-use super::LockSource;
 use crate::exit::CliError;
 use crate::log;
 use crate::mounts::{self, Mount};
@@ -25,23 +24,6 @@ use crate::mounts::{self, Mount};
 const PREFERRED: &str = "/run/lock";
 /// For systems without `/run/lock`, or where only root may write there.
 const FALLBACK: &str = "/var/tmp";
-
-impl LockSource {
-    /// Refuses `--local` below `/run/lock`, where a reboot would end every period early.
-    pub(crate) fn ensure_keeps_periods(&self) -> Result<(), CliError> {
-        let user = geteuid().as_raw();
-        if !self.local || parent_directory(user) != Path::new(PREFERRED) {
-            return Ok(());
-        }
-
-        Err(CliError::Misconfigured(format!(
-            "--once-per: --local keeps its periods in {PREFERRED}/redlock-{user}, which a reboot empties, so the job \
-             would run again; replace --local by --nodes file:///DIRECTORY with a directory on a disk. That moves \
-             the lock, so stop every client that uses this name with --local first. To keep the running periods, \
-             copy the folder `periods` into the new directory"
-        )))
-    }
-}
 
 /// This user's directory for locks. It is created if it is missing.
 pub(super) fn directory() -> Result<FileConfig, CliError> {

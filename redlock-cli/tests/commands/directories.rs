@@ -150,18 +150,21 @@ fn private_var_tmp_gets_a_warning_in_pid_namespace() {
     assert_eq!(ran.reports("has a private /var/tmp").reports("--nodes file:///").stdout, "");
 }
 
-/// Runs a script with an empty `/run/lock` of this mode, and an empty `/var/tmp`. `job` runs a
-/// daily job as an ordinary user, and `reboot` empties `/run/lock`.
+/// Runs a script with an empty `/run/lock` of this mode, and an empty `/var/tmp` on a disk. `job`
+/// runs a daily job as an ordinary user, and `reboot` empties `/run/lock`.
 fn with_run_lock(mode: &str, script: &str) -> Finished {
+    let disk = Sandbox::new();
+
     // The program stays open, because it may lie below /var/tmp.
     let script = format!(
-        r#"exec 3<"$0"; mount -t tmpfs none /var/tmp
+        r#"exec 3<"$0"; mount --bind "$DISK" /var/tmp
         reboot() {{ mount -t tmpfs -o mode={mode} none /run/lock; }}
         redlock() {{ unshare --user --map-user=1000 /proc/self/fd/3 "$@"; }}
         job() {{ redlock run "$@" --once-per 20h -E 0 nightly echo ran; }}
         reboot; {script}"#
     );
     let mut command = Command::new("unshare");
+    command.env("DISK", disk.path(""));
     command.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &script]);
     finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
 }
@@ -174,14 +177,23 @@ fn local_period_below_run_lock_is_refused() {
 }
 
 #[test]
+fn period_in_memory_is_refused_under_any_path() {
+    for url in ["file:///run/lock/orders", "file:///var/tmp/link", "file:///run/lock/a,file:///run/lock/b"] {
+        let script = format!("mkdir /run/lock/old; ln -s /run/lock/old /var/tmp/link; job --nodes {url}");
+        let ran = with_run_lock("1777", &script).exits(78);
+        assert_eq!(ran.reports("which a reboot empties").stdout, "");
+    }
+}
+
+#[test]
 fn local_period_below_var_tmp_survives_a_reboot() {
     assert_eq!(with_run_lock("755", "job --local; reboot; job --local").exits(0).stdout, "ran\n");
 }
 
 #[test]
 fn copied_periods_keep_running_in_a_directory_on_a_disk() {
-    let script = "job --nodes file:///run/lock/redlock-1000
-        mkdir /var/tmp/locks; cp -a /run/lock/redlock-1000/periods /var/tmp/locks
+    let script = "job --nodes file:///var/tmp/earlier
+        mkdir /var/tmp/locks; cp -a /var/tmp/earlier/periods /var/tmp/locks
         job --nodes file:///var/tmp/locks; reboot; job --nodes file:///var/tmp/locks";
     assert_eq!(with_run_lock("1777", script).exits(0).stdout, "ran\n");
 }

@@ -68,7 +68,12 @@ fn outage_cannot_be_ignored() {
 fn error_that_stops_clients_cannot_be_ignored() {
     let fleet = fleet(3);
     let options = ["--ignore", "restart-loses-locks,eviction,no-spare-node"];
-    let set = |name, value| fleet.server(0).command(&["CONFIG", "SET", name, value]).unwrap();
+    let set = |name, value| {
+        fleet
+            .iter()
+            .take(2)
+            .for_each(|server| drop(server.command(&["CONFIG", "SET", name, value]).unwrap()));
+    };
 
     set("maxmemory-policy", "allkeys-lru");
     doctor(&fleet, &options).exits(0).prints("[eviction] (ignored)");

@@ -5,12 +5,17 @@ use crate::support::{Finished, Sandbox, at, finish, wrapped};
 /// Each resource with the mount option that limits it.
 const LIMITS: [(&str, &str); 2] = [("blocks", "size=64k"), ("inodes", "nr_inodes=24")];
 
-/// `fill` sets the limit, and uses up the rest with files of another program.
+/// `fill` sets the limit, and uses up the rest with files of another program. `disguise` lets the
+/// directory pass for one on a disk, which periods require.
 const PRELUDE: &str = r#"
     redlock=$0
     mkdir disk
     mount -t tmpfs -o size=8m,nr_inodes=2k none disk
     remount() { mount --options-mode ignore -o "remount,$1" disk; }
+    disguise() {
+        mkdir lower disk/locks disk/upper disk/work
+        mount -t overlay -o lowerdir=lower,upperdir=disk/upper,workdir=disk/work,userxattr none disk/locks
+    }
     fill() {
         remount "$LIMIT"
         n=0
@@ -45,6 +50,7 @@ fn small_directory_serves_more_names_than_it_holds() {
 #[test]
 fn full_directory_recovers_and_keeps_locks_periods_and_tokens() {
     let script = r#"
+        disguise
         "$redlock" run --once-per 1h daily true
         "$redlock" run --at-least 30s held true
         first=$(token item)
@@ -69,7 +75,7 @@ fn full_directory_recovers_and_keeps_locks_periods_and_tokens() {
 fn full_directory_has_space_for_a_mark_and_a_period() {
     for script in ["rm disk/locks/mark; fill; token a", r#"fill; "$redlock" run -n --once-per 1h a true"#] {
         for (_, limit) in LIMITS {
-            run_script(limit, &format!("for name in a b c d e f; do token $name; done; {script}"));
+            run_script(limit, &format!("disguise; for name in a b c d e f; do token $name; done; {script}"));
         }
     }
 }

@@ -2,9 +2,12 @@
 
 mod restarts;
 
-use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, ZooKeeperEnsemble};
+use redlock::AcquireError;
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, ZooKeeperEnsemble};
+use redlock_testkit::servers::directory_on_disk;
+use redlock_testkit::support::{LIMIT, LONG};
 
-use crate::support::{Finished, at, finish, fleet, on};
+use crate::support::{Finished, at, client, finish, fleet, on};
 
 /// Each step is a new process. The period is longer than the 30 days of a relative TTL on
 /// memcached.
@@ -40,7 +43,7 @@ fn redis_keeps_a_period_with_acl_and_a_node_down() {
 
 #[test]
 fn a_directory_keeps_and_lists_a_period() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = directory_on_disk().unwrap();
     let url = format!("file://{}", directory.path().display());
     runs_again_only_after_a_reset(caller(&url));
     caller(&url)(&["list"]).exits(0).prints("No lock is held.").prints("39 d 23 h");
@@ -48,7 +51,7 @@ fn a_directory_keeps_and_lists_a_period() {
 
 #[test]
 fn shorter_period_applies_after_a_reset() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = directory_on_disk().unwrap();
     let url = format!("file://{}", directory.path().display());
     let call = caller(&url);
     let job = |period| ["run", "--once-per", period, "-v", "-w", "30", "nightly", "true"];
@@ -61,10 +64,29 @@ fn shorter_period_applies_after_a_reset() {
 }
 
 #[test]
-fn memcached_keeps_a_period() {
+fn job_on_one_memcached_is_refused_without_a_wait() {
     let server = MemcachedServer::start().unwrap();
-    caller(&server.url())(&["init", "--yes"]).exits(0);
-    runs_again_only_after_a_reset(caller(&server.url()));
+    let url = server.url();
+    let call = caller(&url);
+
+    let ran = call(&["run", "--once-per", "1h", "-w", "30", "a", "echo", "ran"]).exits(78);
+    assert_eq!(ran.reports(&server.address()).reports("move the job to another store").stdout, "");
+
+    call(&["init", "--yes"]).exits(0);
+    call(&["reset", "-w", "30", "a"]).exits(0);
+}
+
+#[test]
+fn memcached_in_a_quorum_keeps_a_period_while_a_redis_is_down() {
+    let fleet = RedisFleet::start(2).unwrap();
+    let memcached = MemcachedServer::start().unwrap();
+    let urls = [fleet.urls(), vec![memcached.url()]].concat();
+    let locks = client(&urls).wait_at_most(LIMIT).init_blocking().unwrap();
+    let job = locks.lock("nightly").once_per(LONG);
+
+    fleet.server(0).kill();
+    job.acquire().unwrap().finish();
+    assert!(matches!(job.acquire(), Err(AcquireError::NotDue(_))));
 }
 
 #[test]

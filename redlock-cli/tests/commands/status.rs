@@ -1,6 +1,7 @@
 //! `redlock status` on real servers.
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet};
+use redlock_testkit::servers::{Layout, Options};
 use serde_json::Value;
 
 use crate::support::{Finished, SHORT_TTL, Sandbox, at, client, eventually, finish, fleet, on, quick};
@@ -152,4 +153,35 @@ fn other_stores_are_shown_as_well() {
         let ran = finish(at(&urls, &["status", "a"])).exits(0);
         ran.prints("(the only one)\n  for ").prints(" on the only node");
     }
+}
+
+#[test]
+#[ignore = "second tier: needs much CPU time"]
+fn ensemble_in_quarantine_is_shown_as_such() {
+    for layout in [Layout::Etcd, Layout::ZooKeeper] {
+        let servers = Options { ensemble_size: 1, ..Options::default() }.start(layout).unwrap();
+        servers.flush().unwrap();
+        let urls = [format!("{}://{}", layout.table(), servers.addresses()[0])];
+        let assert_quarantined = || {
+            let ran = finish(at(&urls, &["status", "a"])).exits(69);
+            assert!(ran.stdout.ends_with("  quarantined\n"), "{ran}");
+        };
+
+        assert_quarantined();
+
+        // The first attempt gives the store its id.
+        assert!(client(&urls).build_blocking().unwrap().lock("a").try_acquire().is_err());
+        assert_quarantined();
+    }
+}
+
+#[test]
+fn evicting_minority_is_shown_without_its_vote() {
+    let fleet = fleet(3);
+    for (setting, value) in [("maxmemory", "100mb"), ("maxmemory-policy", "allkeys-lru")] {
+        fleet.server(0).command(&["CONFIG", "SET", setting, value]).unwrap();
+    }
+
+    status(&fleet, &[]).exits(0).prints("Locks can be acquired: 2 of 3").prints("allkeys-lru");
+    finish(on(&fleet, &["run", "-w", "30", "a", "true"])).exits(0);
 }

@@ -11,6 +11,7 @@ use redlock::{Locks, LocksBuilder};
 use redlock_testkit::child::path_with;
 pub(crate) use redlock_testkit::child::{Finished, Process, finish};
 use redlock_testkit::clock_shim;
+use redlock_testkit::servers::directory_on_disk;
 pub(crate) use redlock_testkit::support::eventually;
 use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
 use tempfile::{NamedTempFile, TempDir};
@@ -139,7 +140,7 @@ pub(crate) struct Sandbox {
 
 impl Sandbox {
     pub(crate) fn new() -> Self {
-        Self { directory: tempfile::tempdir().unwrap() }
+        Self { directory: directory_on_disk().unwrap() }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {

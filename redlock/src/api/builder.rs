@@ -106,6 +106,8 @@ pub struct LocksBuilder {
     quorum: Option<usize>,
     start_without_quorum: bool,
     strict: bool,
+    /// Whether `init` ignores held locks. Only the builder in [`BuildError::LocksHeld`] does.
+    forces_init: bool,
     /// Overrides the TTL in `settings`.
     ttl: Option<Duration>,
     max_ttl: Option<Duration>,
@@ -150,6 +152,7 @@ impl LocksBuilder {
             quorum: None,
             start_without_quorum: false,
             strict: false,
+            forces_init: false,
             ttl: None,
             max_ttl: Some(settings.max_ttl.get()),
             drift_factor: settings.drift_factor.get(),

@@ -517,14 +517,21 @@ pub enum AcquireError {
     #[error("only an exclusive holder can start or reset a period; remove shared()")]
     PeriodNotExclusive,
     /// A node lacks [period records](crate::node::Abilities::has_periods) or fencing counters.
-    #[error(
-        "{node} cannot store period records; use Redis, Valkey, memcached, etcd, ZooKeeper, a directory or \
-         memory"
-    )]
+    #[error("{node} cannot store period records; use Redis, Valkey, etcd, ZooKeeper, a directory or memory")]
     #[non_exhaustive]
     PeriodUnsupported {
         /// The address of the node.
         node: Arc<str>,
+    },
+    /// The store loses its period records in normal operation, so the job would run twice in its
+    /// period. It is a single memcached, or a directory in memory.
+    #[error("once_per (--once-per) would keep its periods in {node}, {}", explain_period_loss(*is_directory))]
+    #[non_exhaustive]
+    PeriodNotKept {
+        /// The address of the node.
+        node: Arc<str>,
+        /// Whether the node is a directory.
+        is_directory: bool,
     },
     /// Too few of several nodes can list their period records. Nobody could then copy a record back
     /// to a node that has restarted, so the job could run twice in its period.
@@ -551,6 +558,18 @@ pub enum AcquireError {
 }
 
 debug_as_message!(AcquireError);
+
+fn explain_period_loss(is_directory: bool) -> &'static str {
+    if is_directory {
+        return "which a reboot empties, so the job would run again; use a directory on a disk (--nodes \
+                file:///DIRECTORY, also in place of --local). That moves the lock, so stop every client that \
+                uses this name first. To keep the running periods, copy the folder `periods` into the new \
+                directory";
+    }
+
+    "a memcached, which a restart empties, so the job would run again; move the job to another store. That \
+     moves the lock, so stop every client that uses this name first, and start them again when the job is due"
+}
 
 impl AcquireError {
     /// The error for a call whose last round failed, and that was polled in time.

@@ -91,6 +91,8 @@ pub struct Lock {
     once_per: Option<Duration>,
     /// Whether the period counts only once the job has succeeded.
     retries_failed: bool,
+    /// Whether the period needs nodes that can keep its record.
+    needs_lasting_record: bool,
     /// An election candidate's priority in the nodes' wait queue.
     priority: u64,
     purpose: Purpose,
@@ -138,6 +140,7 @@ impl Lock {
             at_least: None,
             once_per: None,
             retries_failed: false,
+            needs_lasting_record: true,
             priority: 0,
             purpose: Purpose::Lock,
             kind: LockKind::Exclusive,
@@ -393,6 +396,10 @@ impl Lock {
     /// Otherwise acquiring fails with [`AcquireError::CannotListPeriods`]. A single node needs no
     /// list.
     ///
+    /// A single memcached loses its records with each restart, and a directory in memory, as below
+    /// `/run`, with each reboot. There, acquiring fails with [`AcquireError::PeriodNotKept`]. The
+    /// in-process store is accepted, because it is meant for tests.
+    ///
     /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing
     /// token.
     ///
@@ -405,7 +412,7 @@ impl Lock {
     /// | Sentinel or a Cluster fails over | A start that was not replicated can be lost. In a planned Sentinel failover, the client records the start again on the new master, provided that this master accepts writes before the lock expires or the client exits |
     /// | A node misses that a period was reset or given back | The job is due as long as one of the nodes that reply has recorded the end of the period |
     /// | Clocks differ or are changed | The period follows the median of the nodes' clocks, so its precision depends on how well they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks are used |
-    /// | The machine of a lock directory reboots | The record survives unless the directory is in memory, as it is below `/run` |
+    /// | The machine of a lock directory reboots | The record survives |
     /// | Callers give different periods | The period of the last start counts |
     /// | `acquire_all`, `acquire_each` | All periods start, or none. Each guard gives back its own |
     /// | Groups change | The record is read and written in both groups. Keep `LockGroups::changing` for one whole period |

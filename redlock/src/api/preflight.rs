@@ -1,19 +1,19 @@
 //! Checks the nodes before locks rely on them, and reports each finding with its severity and
 //! advice.
 //!
-//! [`LocksBuilder::build`](crate::LocksBuilder::build) checks once, and rejects nodes on which
-//! locks could be lost. [`Locks::preflight`](crate::Locks::preflight) checks at any time. A setting
+//! [`LocksBuilder::build`](crate::LocksBuilder::build) checks once, and gives no vote to nodes on
+//! which locks could be lost. [`Locks::preflight`](crate::Locks::preflight) checks at any time. A setting
 //! that could not be read is reported as *unknown*, never as good. The checks are read-only, and
 //! take at most 3 s for a node that hangs.
 //!
-//! An error makes `build` fail with `BuildError::Preflight`, which names the node and the remedy. A
-//! warning is logged once, and makes `build` fail only with `strict(true)`. Notes have no effect,
-//! and neither do settings that the server's user is not permitted to read ("unknown").
+//! A node with an error does not vote, and is logged. If the others do not form a quorum, `build`
+//! fails with `BuildError::Preflight`, which names the node and the remedy. A warning is logged
+//! once. With `strict(true)`, `build` fails for a warning or an error on any node. Notes have no
+//! effect, and neither do settings that the server's user is not permitted to read ("unknown").
 //!
-//! Some faulty nodes do not make `build` fail, provided that the others form a quorum. These are
-//! replicas, and nodes that refuse writes, have no connections left, do not reply, or refuse the
-//! login or the TLS handshake. They do not vote. A node that connects late votes only after it has
-//! passed the checks, and so does a restarted Redis or memcached.
+//! An error that could give a lock two holders always makes `build` fail, such as two addresses of
+//! one server, or one host name for several servers. A node that connects late votes only after it
+//! has passed the checks, and so does a restarted Redis or memcached.
 //!
 //! A client repeats the checks of Redis and memcached every 15 s. A server that has begun to evict
 //! keys then takes no new locks, until `maxExpiration` after a check finds it corrected. Renewals
@@ -27,7 +27,8 @@
 //!   sentinel, or a server without scripts
 //! * a replica, or a member of a Cluster that is used as a single master
 //! * a policy that evicts keys (only a warning with `maxmemory 0` or `allowEviction`)
-//! * a memcached that has evicted items (only a warning with `allowEviction`)
+//! * a memcached that has evicted items, or whose extstore takes items as small as a lock (only a
+//!   warning with `allowEviction`)
 //! * no `run_id` or `master_replid` (only a warning for a single node without the restart guard)
 //! * refused writes: full memory, a failing disk, or missing replicas (a warning on early releases
 //!   of Redis 6)

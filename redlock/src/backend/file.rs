@@ -33,6 +33,9 @@
 //! refused while the restart guard is on. systemd-tmpfiles does not remove old files while a
 //! process uses the directory.
 //!
+//! A directory in memory, such as one below `/run`, loses its period records with each boot. So
+//! [`once_per`](crate::Lock::once_per) is refused there.
+//!
 //! On Linux, waiters are woken through inotify(7). Where that is unavailable, they poll.
 //!
 //! Files inherit the permissions of the directory. If the node creates the directory, only the
@@ -96,7 +99,7 @@ use crate::id::{Instant, LockName};
 use crate::node::Watch;
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, GuardGap, Identity,
-    Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
+    Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodLoss,
     PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 use crate::protections::Protections;
@@ -116,6 +119,7 @@ pub struct FileNode {
     env: Arc<dyn Env>,
     protections: Protections,
     guard_gap: Option<GuardGap>,
+    is_in_memory: bool,
     opening: Arc<LazyDirectory>,
     /// Mutexes that make the requests for one name run one at a time, in the order in which they
     /// started.
@@ -166,6 +170,7 @@ impl FileNode {
         config.validate()?;
         let root = Root { path: config.directory()?, may_be_created: config.may_be_created() };
         let guard_gap = guard_gap(&config, &root)?;
+        let is_in_memory = file_system::is_path_in_memory(&root.path);
         let address = config.address().into();
         let quarantine = config.quarantine.map(|timer| Quarantine::new(&address, &env, timer));
         let opening = LazyDirectory::new(root, config.given_machine().cloned(), quarantine, Arc::clone(&env));
@@ -176,6 +181,7 @@ impl FileNode {
             env,
             protections,
             guard_gap,
+            is_in_memory,
             opening: Arc::new(opening),
             turns: std::iter::repeat_with(Default::default).take(TURNS).collect(),
             watchers: Arc::default(),
@@ -425,6 +431,7 @@ impl Node for FileNode {
             descriptions: true,
             can_revoke: true,
             has_periods: true,
+            period_loss: self.is_in_memory.then_some(PeriodLoss::Reboot),
             guard_gap: self.guard_gap,
             ..Abilities::default()
         }

@@ -45,8 +45,8 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    NodeRequest, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply,
-    ReplyTo, RevokeRequest,
+    NodeRequest, PeriodLoss, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest,
+    Released, Reply, ReplyTo, RevokeRequest,
 };
 use crate::protections::Protections;
 
@@ -92,6 +92,10 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// second, a lock can expire one round trip before its TTL, so keep round trips below the drift
 /// allowance, which is 1 % of the TTL. memcached cannot store expiry dates after January 2038.
 ///
+/// # Periods
+/// A restart erases the records of [`once_per`](crate::Lock::once_per), and memcached cannot list
+/// them. So periodic jobs work only if it is a minority in a quorum of other stores.
+///
 /// # Fencing tokens without the restart guard
 /// A lost counter restarts from the current time. The server's clock is too coarse for that, so
 /// tokens follow the client's wall clock, and a new counter starts one second ahead of it.
@@ -123,6 +127,12 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// On a server without `-M`, each acquire also reads the server's statistics, which are about 2 KB,
 /// in the same round trip. Do not run `stats reset` there, because that hides earlier evictions.
+/// So does a restart with a memory file (`-e`), which keeps the marker and resets the counters.
+///
+/// A full server can also drop items when it moves memory between item sizes, even with `-M`. Older
+/// versions count those items only when the move ends, and a server with `-M` is checked only every
+/// 15 s. So start it with `-o no_slab_reassign` too. extstore is refused if `ext_item_size` is below
+/// its default of 512, because it can then move a lock to disk, and drop it there.
 ///
 /// This node makes some checks that *due* does not. It compares the owner as well as the CAS value,
 /// because a restarted server reuses CAS values. It refuses TTLs above 30 days, which would allow
@@ -283,6 +293,8 @@ impl Node for MemcachedNode {
             descriptions: true,
             can_revoke: true,
             has_periods: true,
+            period_loss: Some(PeriodLoss::Restart),
+            needs_regular_checks: true,
             counts_from_coarse_clock: !self.config.is_guarded(),
             guard_gap: self.config.guard_gap(),
             ..Abilities::default()

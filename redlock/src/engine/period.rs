@@ -28,7 +28,7 @@ use crate::protocol::safety::period::validate_lock;
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
 pub(crate) use query::{inspect, inspect_each, list};
-pub(crate) use refill::{Refills, refill};
+pub(crate) use refill::{Refills, refill, refill_or_warn};
 pub(crate) use register::{NoQuorum, Register};
 
 /// A held lock in one group of nodes, together with the [`Register`] that reads and writes its

@@ -67,6 +67,12 @@ pub struct Abilities {
     /// Whether the node keeps the records of [`Lock::once_per`](crate::Lock::once_per). Such a node
     /// implements [`Node::period`](super::Node::period), and has [fencing counters](Self::fencing).
     pub has_periods: bool,
+    /// The routine event that erases the node's period records, whatever its configuration.
+    pub(crate) period_loss: Option<PeriodLoss>,
+    /// Whether clients repeat the preflight checks regularly. Such a server can begin to evict keys,
+    /// and the other nodes of a quorum can mask its faults. An ensemble or a directory is usually
+    /// the only node.
+    pub(crate) needs_regular_checks: bool,
     /// Whether an extension waits for replicas after the server's reply, and so uses its
     /// `ReplyNotice`.
     pub(crate) awaits_replicas: bool,
@@ -79,6 +85,16 @@ pub struct Abilities {
     pub(crate) guard_gap: Option<GuardGap>,
     /// The length of the quarantine that the node enforces by itself, if it allows longer TTLs.
     pub(crate) own_quarantine: Option<Duration>,
+}
+
+/// A routine event that erases all period records of a built-in node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(dead_code, reason = "each belongs to one backend")]
+pub(crate) enum PeriodLoss {
+    /// A restart of its server: memcached.
+    Restart,
+    /// A reboot of this machine: a directory in memory.
+    Reboot,
 }
 
 /// Why the restart guard cannot protect a built-in node.
@@ -143,6 +159,8 @@ impl Default for Abilities {
             has_queue: false,
             can_share: false,
             has_periods: false,
+            period_loss: None,
+            needs_regular_checks: false,
             awaits_replicas: false,
             counts_from_coarse_clock: false,
             watch_joins_queue: false,

@@ -78,6 +78,8 @@ pub(crate) enum Cause {
     Quarantined,
     /// The node's clients use another quorum of the same nodes.
     OtherQuorum,
+    /// A later version of this library has written the node's marker.
+    LaterMarker,
 
     /// The name belongs to another program or prefix, and has no lock.
     ForeignName,

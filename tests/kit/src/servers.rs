@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::support::LIMIT;
 pub use server::Server;
-pub use start::Options;
+pub use start::{Options, directory_on_disk};
 
 /// Does not grow, because the drills measure from the end of a wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

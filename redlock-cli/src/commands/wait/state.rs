@@ -12,7 +12,7 @@ use crate::hints;
 
 pub(super) struct FleetState {
     pub(super) nodes: Vec<NodeState>,
-    /// Why no client can lock until somebody changes a setting.
+    /// Why the nodes cannot all grant until somebody changes a setting.
     pub(super) refusal: Option<String>,
     /// The finding that two nodes are one server. It passes if a host name is stale.
     pub(super) same_server: Option<String>,
@@ -81,6 +81,12 @@ impl FleetState {
             );
         }
 
+        let refusal = if readiness.needs_people() {
+            Some(readiness.to_string())
+        } else {
+            nodes.iter().find_map(|node| wrong_setting(report, node.address())).map(Finding::to_string)
+        };
+
         let advised_keys = hints::advised_keys(report);
         let same_server = report.findings().iter().find(|found| found.code() == codes::SAME_SERVER);
         Self {
@@ -89,9 +95,7 @@ impl FleetState {
                 .iter()
                 .map(|node| NodeState::new(node.as_ref(), report, &readiness, is_changing))
                 .collect(),
-            refusal: readiness
-                .needs_people()
-                .then(|| hints::append(readiness.to_string(), advised_keys.clone())),
+            refusal: refusal.map(|refusal| hints::append(refusal, advised_keys.clone())),
             advised_keys,
             warnings: warnings.into_iter().map(str::to_owned).collect(),
         }
@@ -128,7 +132,7 @@ impl NodeState {
 }
 
 /// The error of a node that replies, and would grant if clients accepted its settings.
-pub(super) fn wrong_setting<'a>(report: &'a Report, address: &str) -> Option<&'a Finding> {
+fn wrong_setting<'a>(report: &'a Report, address: &str) -> Option<&'a Finding> {
     report.of(Severity::Error).find(|found| found.node.as_deref() == Some(address) && found.error().is_none())
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use redlock::node::MemoryStatus;
 use redlock::{BuildError, Locks, LocksBuilder, Readiness};
 
-use super::state::{self, FleetState};
+use super::state::FleetState;
 use crate::exit::CliError;
 use crate::readiness::is_foreign;
 use crate::{source, start};
@@ -86,10 +86,6 @@ impl Watcher {
         let mut fleet = FleetState::new(client.nodes(), &report);
         if fleet.is_ready() {
             fleet = self.check_anew().await?;
-        } else if client.nodes().iter().any(|node| state::wrong_setting(&report, node.address()).is_some()) {
-            // A server has come back with other settings. Only a new client shows whether they
-            // prevent a start.
-            fleet.refusal = self.check_anew().await?.refusal;
         } else if fleet.refusal.is_none() {
             fleet.refusal = self.refusal_of_list(&report.readiness()).await;
         }

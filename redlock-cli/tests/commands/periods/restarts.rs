@@ -37,6 +37,29 @@ fn job_runs_once_although_every_node_has_restarted() {
 }
 
 #[test]
+fn job_runs_once_although_init_follows_each_restart() {
+    let fleet = admitted(RedisFleet::start(3).unwrap());
+    call(&fleet, JOB).exits(7);
+
+    for server in &fleet {
+        server.restart().unwrap();
+        assert!(!has_key(server, RECORD));
+        call(&fleet, &["init", "--yes"]).exits(0);
+    }
+    call(&fleet, JOB).exits(1);
+}
+
+#[test]
+fn init_fails_until_the_records_can_be_copied() {
+    let fleet = admitted(RedisFleet::start(3).unwrap());
+    fleet.server(0).command(&["SET", RECORD, "x"]).unwrap();
+    call(&fleet, &["init", "--yes"]).exits(69).reports("do not restart another").reports("delete it");
+
+    fleet.server(0).command(&["DEL", RECORD]).unwrap();
+    call(&fleet, &["init", "--yes"]).exits(0);
+}
+
+#[test]
 fn success_survives_a_restart_during_the_job_and_one_after_it() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     let job =

@@ -32,11 +32,11 @@ impl LocksBuilder {
     /// grant locks has replied. If that quorum does not recognise one of the other addresses as a
     /// member, the call waits up to 15 s for that address, because it may belong to another fleet.
     ///
-    /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not
-    /// vote. They are an error only if too few other nodes remain, or in
-    /// [strict](LocksBuilder::strict) mode. A server of the wrong kind is always an error, and so
-    /// is a list that mixes two fleets. It is also an error if [preflight](crate::preflight) finds
-    /// that locks could be lost ([`BuildError::Preflight`]).
+    /// A faulty node is logged and does not vote. It may be a replica or a server of the wrong kind,
+    /// refuse the login or the TLS handshake, or fail the [preflight](crate::preflight) checks. Such
+    /// nodes are an error only if too few others remain, or in [strict](LocksBuilder::strict) mode.
+    /// A list that could give a lock two holders is always an error: one that names a server twice,
+    /// or mixes two fleets, for example.
     ///
     /// Nodes that have not replied by then are retried in the background. They are checked in the
     /// same way before their votes count, and so is each restarted server. Problems are logged
@@ -74,12 +74,15 @@ impl LocksBuilder {
 
     /// Starts the background checks of the nodes, and then the client.
     pub(super) fn start(&self, driver: Arc<Driver>, settings: Settings) -> Locks {
-        let runs_preflight = self.protections.preflight() && !settings.is_read_only;
+        // A read-only client skips the checks, unless it must notice when a server is corrected.
+        let is_checking = !settings.is_read_only || driver.checks.has_refused();
+        let runs_preflight = self.protections.preflight() && is_checking;
         let criteria = runs_preflight.then(|| Criteria::new(driver.quorum, &settings));
         vetting::start(&driver, criteria, self.strict);
 
         if let Some(criteria) = criteria
-            && self.node_configs().any(|node| node.needs_regular_checks())
+            && !settings.is_read_only
+            && driver.nodes().iter().any(|node| node.abilities().needs_regular_checks)
         {
             status_log::start(&driver, criteria);
         }
@@ -146,7 +149,7 @@ impl LocksBuilder {
 
             let restart_guard = self.restart_guard_state(quorum, &settings, &env, &nodes, &replies);
             let servers = probed_servers(&nodes, &replies);
-            let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, restart_guard);
+            let driver = self.driver(env, nodes, quorum, &settings, restart_guard);
             if let Some(monitor) = NodeMonitor::of(&driver)
                 && let Some(statuses) = statuses
                 && !settings.is_read_only
@@ -155,7 +158,7 @@ impl LocksBuilder {
             }
 
             let report = if self.protections.preflight() {
-                Some(self.pass_preflight(&env, &nodes, replies, quorum, &settings).await?)
+                Some(self.pass_preflight(&driver, replies, &settings, wanted).await?)
             } else {
                 None
             };
@@ -186,15 +189,16 @@ impl LocksBuilder {
     /// warnings.
     async fn pass_preflight(
         &self,
-        env: &Arc<dyn Env>,
-        nodes: &[Arc<dyn Node>],
+        driver: &Driver,
         replies: Vec<Result<Identity, NodeError>>,
-        quorum: Quorum,
         settings: &Settings,
+        wanted: WaitFor,
     ) -> Result<Report, BuildError> {
+        let nodes = driver.nodes();
         let failed: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
 
-        let checks = preflight::run_on_probed(env, nodes, replies, Criteria::new(quorum, settings));
+        let criteria = Criteria::new(driver.quorum, settings);
+        let checks = preflight::run_on_probed(&driver.env, nodes, replies, criteria);
         let mut report = Box::pin(checks).await;
 
         let mut findings = report.refused(self.strict);
@@ -205,9 +209,15 @@ impl LocksBuilder {
                 findings.retain(|finding| finding.node.as_deref() != Some(nodes[node].address()));
             }
         }
-        if !findings.is_empty() {
+
+        let needs_every_node = self.strict || matches!(wanted, WaitFor::All);
+        let is_tolerated = !needs_every_node && report.allows_start_despite(&findings);
+        if !findings.is_empty() && !is_tolerated {
             return Err(BuildError::Preflight { findings });
         }
+
+        // Once an evicting server is corrected, its votes must wait for the locks that it has lost.
+        driver.note_eviction_unvetted(&report, criteria);
 
         if !settings.is_read_only {
             self.add_plain_text_warnings(&mut report);

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::LocksBuilder;
 use crate::api::error::{OutdatedNodeSet, describe_long_delay};
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::EtcdConfigError;
@@ -17,7 +18,7 @@ use crate::backend::redis::RedisConfigError;
 use crate::backend::zookeeper::ZooKeeperConfigError;
 use crate::engine::fleet::start;
 use crate::engine::fleet::voting::preflight;
-use crate::id::{InvalidTtl, debug_as_message};
+use crate::id::{InvalidTtl, LockName, debug_as_message};
 use crate::node::{Cause, Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};
 
@@ -211,6 +212,24 @@ pub enum BuildError {
         /// The nodes that were not initialised, each with its reason.
         nodes: Vec<NodeError>,
     },
+    /// [`init`](crate::LocksBuilder::init) has changed nothing, because a lock is held. A node that
+    /// has forgotten this lock could grant it again.
+    #[error(
+        "init has changed nothing: {}. A service should call build() instead, which admits restarted nodes \
+         safely. To change a setting, stop all clients first, and wait until their locks have ended. \
+         `redlock init --force` continues anyway, at the risk of a second holder",
+        describe_held(names, unlisted)
+    )]
+    #[non_exhaustive]
+    LocksHeld {
+        /// The locks that at least one node shows.
+        names: Vec<LockName>,
+        /// The nodes that did not list their locks in time, each with its reason.
+        unlisted: Vec<NodeError>,
+        /// The same builder, except that its `init` ignores held locks. **They can then get a second
+        /// holder.**
+        forced: Box<LocksBuilder>,
+    },
     /// Locks could be lost on these nodes. In [strict](crate::LocksBuilder::strict) mode, warnings
     /// also cause this error.
     #[error("preflight: {}", preflight::OneLine(findings))]
@@ -236,6 +255,14 @@ fn explain_damage(setting: &str, value: Option<&str>, problem: &str) -> String {
         "the {setting}{value} {problem}, so this client would not exclude those with the intended value. \
          Correcting it moves the locks, so stop every client that has this setting first{alternative}"
     )
+}
+
+pub(super) fn describe_held(names: &[LockName], unlisted: &[NodeError]) -> String {
+    match names {
+        [] => format!("locks may be held ({})", list(unlisted)),
+        [name] => format!("the lock {name} is held"),
+        [name, ..] => format!("{} locks are held, among them {name}", names.len()),
+    }
 }
 
 fn explain_failed_start(error: &io::Error) -> String {

@@ -65,8 +65,9 @@ impl LocksBuilder {
         Ok((driver, settings))
     }
 
-    /// Adds the error with which `build` would fail, if any, to the report. The check runs only if
-    /// the nodes are new, or can grant locks now or after their quarantines.
+    /// Adds the error with which `build` would fail, if any, to the report, or else the nodes that
+    /// it would start without. The check runs only if the nodes are new, or can grant locks now or
+    /// after their quarantines.
     ///
     /// Pass the [`ExaminedOnce`] nodes that the report was made from, so that no request is sent.
     async fn with_start_error(&self, report: Report, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Report {
@@ -77,8 +78,10 @@ impl LocksBuilder {
 
         let started = nodes.iter().cloned().map(Source::Ready).collect();
         let client = Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() };
-        let error = client.connect_read_only().await.err();
-        report.with_start_error(error.map(|error| error.to_string()))
+        match client.connect_read_only().await {
+            Ok(_) => report.without_refused_votes(),
+            Err(error) => report.with_start_error(Some(error.to_string())),
+        }
     }
 
     /// Connects to the nodes and returns them without modifying them, so that you can examine them

@@ -173,19 +173,6 @@ impl NodeConfig {
         }
     }
 
-    /// Whether this kind of node needs periodic health checks, because the other nodes of a quorum
-    /// can mask its faults. An ensemble or a directory does not, because it is usually the only
-    /// node.
-    pub(super) fn needs_regular_checks(&self) -> bool {
-        match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(_) => true,
-            #[cfg(feature = "memcached")]
-            Self::Memcached(_) => true,
-            _ => false,
-        }
-    }
-
     /// Whether this kind of node has no marker, so that each client times its quarantine.
     pub(super) fn times_its_quarantine(&self) -> bool {
         match self {

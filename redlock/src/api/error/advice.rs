@@ -72,6 +72,7 @@ impl AcquireError {
             Self::InvalidPeriod { .. }
             | Self::PeriodNotExclusive
             | Self::PeriodUnsupported { .. }
+            | Self::PeriodNotKept { .. }
             | Self::CannotListPeriods { .. } => "the lock's period cannot be used",
             Self::InvalidName(_) => "the lock's name cannot be used",
             Self::DuplicateName { .. } => "the same lock was asked for twice",

@@ -16,6 +16,7 @@ use crate::engine::hold::lease::Hold;
 use crate::engine::hold::local_queue::LockKind;
 use crate::engine::period::{self, Job, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
 use crate::id::{Instant, LockName, Ttl};
+use crate::node::PeriodLoss;
 use crate::protections::Protections;
 
 impl Lock {
@@ -32,6 +33,7 @@ impl Lock {
         // The length of the period does not matter here. Setting one checks that the nodes support
         // periods, and requests a fencing token.
         let lock = self.clone().once_per(Ttl::MIN).hold_at_least(Duration::ZERO);
+        let lock = Self { needs_lasting_record: false, ..lock };
         async move {
             let started = lock.now()?;
             let deadline = lock.wait_deadline(started);
@@ -60,7 +62,20 @@ impl Lock {
             return Err(AcquireError::PeriodUnsupported { node });
         }
 
+        if self.needs_lasting_record
+            && let Some(loss) = self.period_loss()
+            && let Some(first) = client.driver.nodes().first()
+        {
+            let node = first.address().into();
+            return Err(AcquireError::PeriodNotKept { node, is_directory: loss == PeriodLoss::Reboot });
+        }
+
         Ok(())
+    }
+
+    /// The routine event that erases the period records on all nodes of this `Locks`, if any.
+    pub(super) fn period_loss(&self) -> Option<PeriodLoss> {
+        self.client.as_ref()?.driver.period_loss()
     }
 
     /// Starts the period of this lock, and delivers its guard.

@@ -21,7 +21,11 @@ use crate::id::{Instant, LockName};
 impl Lock {
     /// Requires the lock to be held in a second group too. `self` is acquired before `second`.
     pub(crate) fn and_in(mut self, second: Self) -> Self {
-        self.second = Some(Box::new(second));
+        // A period is recorded in both groups, so one that keeps it is enough. A job can then move
+        // away from nodes that do not.
+        let loses_periods = self.period_loss().is_some() && second.period_loss().is_some();
+        self.needs_lasting_record = loses_periods;
+        self.second = Some(Box::new(Self { needs_lasting_record: false, ..second }));
         self
     }
 

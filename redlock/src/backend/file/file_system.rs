@@ -50,18 +50,19 @@ impl FileSystem {
     #[cfg(target_os = "linux")]
     pub(super) fn of(directory: impl AsFd, root: &Path) -> Result<Self> {
         let kind = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?.f_type;
-        // Magic numbers have 32 bits, but some platforms sign-extend them.
-        #[allow(
-            clippy::cast_sign_loss,
-            clippy::unnecessary_cast,
-            reason = "the type differs between machines"
-        )]
-        let found = Self(kind as u64 & 0xffff_ffff);
+        let found = Self::with_magic(kind);
 
         if let Some(name) = found.network_name() {
             return Err(shared(root, name));
         }
         Ok(found)
+    }
+
+    #[cfg(target_os = "linux")]
+    #[allow(clippy::cast_sign_loss, clippy::unnecessary_cast, reason = "the type differs between machines")]
+    fn with_magic(kind: rustix::fs::FsWord) -> Self {
+        // Magic numbers have 32 bits, but some platforms sign-extend them.
+        Self(kind as u64 & 0xffff_ffff)
     }
 
     /// Fails if other machines may share the directory's file system. macOS has no magic numbers,
@@ -103,6 +104,19 @@ impl FileSystem {
 
         Code::LocalDirectory.good("in a directory of this machine")
     }
+}
+
+/// Whether a reboot clears the directory at this absolute path. One that does not exist yet will be
+/// created on the file system of its nearest ancestor.
+#[cfg(target_os = "linux")]
+pub(super) fn is_path_in_memory(directory: &Path) -> bool {
+    let nearest = directory.ancestors().find_map(|ancestor| rustix::fs::statfs(ancestor).ok());
+    nearest.is_some_and(|found| FileSystem::with_magic(found.f_type).is_in_memory())
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn is_path_in_memory(_directory: &Path) -> bool {
+    false
 }
 
 /// The flag of statfs(2) on macOS for a file system that is stored on this machine.

@@ -16,9 +16,10 @@ use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::id::{MemoryStatus, Ttl};
-use crate::node::{Abilities, Cause, EnsembleNode, Node, NodeError, RefusalReason, Reply};
+use crate::node::{Abilities, Cause, EnsembleNode, Node, NodeError, PeriodLoss, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::safety::coarse_clock::token_time;
+use crate::protocol::safety::period::total_loss;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::{ConflictLog, LockLog, Meters};
 
@@ -128,6 +129,12 @@ impl Driver {
     pub(crate) fn node_without(&self, ability: fn(&Abilities) -> bool) -> Option<Arc<str>> {
         let node = self.abilities.iter().position(|abilities| !ability(abilities))?;
         Some(Arc::clone(&self.addresses[node]))
+    }
+
+    /// The routine event that erases the period records on all nodes, if there is one.
+    pub(crate) fn period_loss(&self) -> Option<PeriodLoss> {
+        let losses: Vec<_> = self.abilities.iter().map(|abilities| abilities.period_loss).collect();
+        total_loss(&losses)
     }
 
     /// The longest TTL that all nodes can keep. It may exceed `maxExpiration`, which limits only

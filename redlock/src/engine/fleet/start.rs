@@ -14,10 +14,10 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use crate::engine::deadline::before;
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus, Roster};
-use crate::node::{Identity, Node, NodeError, NodeErrorKind};
+use crate::node::{Cause, Identity, Node, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
-pub(crate) use held::{held_locks, warn_of_held_locks};
+pub(crate) use held::held_locks;
 
 /// The minimum extra wait for the remaining nodes once a quorum has replied. The extra wait
 /// normally equals the time that the quorum took, because healthy nodes reply at about the same
@@ -218,11 +218,11 @@ pub(crate) fn same_server_text(first: &str, second: &str) -> String {
     )
 }
 
-/// Whether the node is a replica, or refuses the login or the TLS handshake. This can happen to one
-/// node during a failover or a change of credentials. It must not prevent startup while the others
-/// form a quorum.
+/// Whether a node with this error is no worse than one that is down, so that a client may start
+/// without it. An address that leads to other servers than intended is worse: other clients may
+/// count votes from there.
 pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
-    matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
+    error.kind != NodeErrorKind::Foreign || error.cause == Cause::LaterMarker
 }
 
 /// The placeholder for a probe that is still pending.

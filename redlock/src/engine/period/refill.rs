@@ -33,11 +33,7 @@ impl Refills {
         let running = self.0.subscribe();
         let copying = Arc::clone(driver);
         driver.spawn_service(async move {
-            match refill(&copying, &admitted).await {
-                // Nodes that cannot list their records start no periods.
-                Ok(()) | Err(PeriodError::CannotList { .. }) => {}
-                Err(error) => events::periods_not_copied(&error),
-            }
+            refill_or_warn(&copying, &admitted).await;
             drop(running);
         });
     }
@@ -45,6 +41,15 @@ impl Refills {
     /// Completes when no copy is running.
     pub(crate) async fn finished(&self) {
         self.0.closed().await;
+    }
+}
+
+/// As [`refill`], but only logs a failure.
+pub(crate) async fn refill_or_warn(driver: &Arc<Driver>, required: &[usize]) {
+    match refill(driver, required).await {
+        // Nodes that cannot list their records start no periods.
+        Ok(()) | Err(PeriodError::CannotList { .. }) => {}
+        Err(error) => events::periods_not_copied(&error),
     }
 }
 

@@ -24,17 +24,68 @@ fn new_process_votes_after_its_checks() {
 }
 
 #[test]
-fn unsafe_setting_keeps_out_a_new_process_and_stops_a_start() {
+fn unsafe_setting_costs_a_vote_and_stops_a_start_only_on_a_majority() {
     let findings =
         [evicts(), Code::NoServerId.warning("reports no run_id").with_detail(Detail::MissingId("run_id"))];
     for finding in findings {
         let fleet = Fleet::new(3);
-        fleet.server(1).examination.findings.push(finding);
+        fleet.server(1).examination.findings.push(finding.clone());
         restart(&fleet, 1);
 
         assert_eq!(fleet.vote(1), Err(Rejection::Unchecked));
-        assert!(matches!(fleet.run(fleet.builder(0..3).build()), Err(BuildError::Preflight { .. })));
+        let client = fleet.run(fleet.builder(0..3).build()).unwrap();
+        fleet.time.advance(SECOND);
+        assert!(client.client.driver.checks.is_unfit(1));
+
+        let is_refused = |result| matches!(result, Err(BuildError::Preflight { .. }));
+        assert!(is_refused(fleet.run(fleet.builder(0..3).strict(true).build())));
+        assert!(is_refused(fleet.run(fleet.builder(0..3).init())));
+
+        fleet.server(2).examination.findings.push(finding);
+        assert!(is_refused(fleet.run(fleet.builder(0..3).build())));
     }
+}
+
+#[test]
+fn address_of_the_wrong_servers_stops_a_start_even_on_a_minority() {
+    let fleet = Fleet::new(3);
+    fleet.server(0).failures.insert(Call::Probe, NodeErrorKind::Foreign);
+    assert!(matches!(fleet.run(fleet.builder(0..3).build()), Err(BuildError::Misconfigured { .. })));
+
+    let fleet = Fleet::new(3);
+    fleet.server(0).examination.findings.push(Code::WrongServer.error("is not the announced master"));
+    assert!(matches!(fleet.run(fleet.builder(0..3).build()), Err(BuildError::Preflight { .. })));
+}
+
+#[test]
+fn server_that_evicted_at_the_start_votes_once_its_evicted_locks_have_ended() {
+    let fleet = Fleet::new(3);
+    fleet.server(0).examination.findings.push(evicts());
+    let client = fleet.run(fleet.builder(0..3).build()).unwrap();
+
+    fleet.server(0).examination.findings.clear();
+    fleet.server(1).is_down = true;
+    let corrected_at = fleet.time.now();
+    fleet.time.advance(2 * SECOND);
+
+    let _guard = fleet.run(client.lock(NAME).wait_at_most(2 * MAX_TTL).acquire()).unwrap();
+    assert!(fleet.time.now().saturating_since(corrected_at) > MAX_TTL);
+}
+
+#[test]
+fn inspector_trusts_an_evicting_server_only_after_its_correction() {
+    let fleet = Fleet::new(3);
+    fleet.server(0).examination.findings.push(evicts());
+    let inspector = fleet.run(fleet.builder(0..3).inspector()).unwrap();
+    fleet.server(1).is_down = true;
+    let is_free = || fleet.run(inspector.look(NAME)).is_ok_and(|view| view.is_held_by_nobody());
+
+    fleet.time.advance(2 * MAX_TTL);
+    assert!(!is_free());
+
+    fleet.server(0).examination.findings.clear();
+    fleet.time.advance(2 * MAX_TTL);
+    assert!(is_free());
 }
 
 #[test]

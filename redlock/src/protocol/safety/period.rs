@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::id::{FencingToken, PeriodRecord, micros};
+use crate::node::PeriodLoss;
 use crate::protections::Protections;
 use crate::protocol::{LostReason, Quorum};
 
@@ -26,6 +27,18 @@ pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, protections: &Protections)
 pub(crate) fn can_be_refilled(unlisted: usize, quorum: Quorum) -> bool {
     let listing = quorum.nodes().saturating_sub(unlisted);
     quorum.blocked_by(listing) && listing >= 2
+}
+
+/// The routine event that erases every copy of a record, given the one that erases each node's.
+///
+/// Directories share their machine. Several servers restart one at a time, so they only need to
+/// [refill each other](can_be_refilled).
+pub(crate) fn total_loss(losses: &[Option<PeriodLoss>]) -> Option<PeriodLoss> {
+    if let [only] = losses {
+        return *only;
+    }
+
+    losses.iter().all(|&loss| loss == Some(PeriodLoss::Reboot)).then_some(PeriodLoss::Reboot)
 }
 
 /// The nodes that a read waits for: all, because the slowest may be the only one that still has the
@@ -187,6 +200,17 @@ pub(crate) fn confirms_success(start: &PeriodRecord, stored: &PeriodRecord) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn records_are_lost_only_if_one_event_erases_every_copy() {
+        let (restart, reboot) = (Some(PeriodLoss::Restart), Some(PeriodLoss::Reboot));
+
+        assert_eq!(total_loss(&[restart]), restart);
+        assert_eq!(total_loss(&[reboot; 3]), reboot);
+        for kept in [&[None][..], &[restart; 3], &[reboot, reboot, None], &[restart, None, None]] {
+            assert_eq!(total_loss(kept), None, "{kept:?}");
+        }
+    }
 
     #[test]
     fn refill_needs_two_lists_and_one_from_every_quorum() {

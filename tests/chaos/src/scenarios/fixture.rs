@@ -408,9 +408,14 @@ pub(super) fn build_client(builder: LocksBuilder) -> Result<Locks, BuildError> {
     retry_start(|| block_on(builder.clone().build()))
 }
 
-/// Repeats a build or an `init` while too few nodes reply.
-pub(super) fn retry_start(start: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
-    poll(LIMIT, start, |result| {
+/// Repeats a build or an `init` while too few nodes reply. An `init` is forced, because scenarios
+/// run it beside holders on purpose.
+pub(super) fn retry_start(mut start: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
+    let forced_start = || match start() {
+        Err(BuildError::LocksHeld { forced, .. }) => block_on(forced.init()),
+        result => result,
+    };
+    poll(LIMIT, forced_start, |result| {
         !matches!(result, Err(BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. }))
     })
 }

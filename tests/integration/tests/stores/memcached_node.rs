@@ -10,6 +10,7 @@ mod evicting;
 mod full;
 mod link;
 mod memory;
+mod periods;
 mod posing;
 mod revoking;
 mod stopped;

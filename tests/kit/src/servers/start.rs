@@ -62,7 +62,7 @@ impl Options {
             Layout::OneMemcached => Servers::Memcached(self.start_memcached(1)?),
             Layout::Etcd => Servers::Etcd(Box::new(self.start_etcd()?)),
             Layout::ZooKeeper => Servers::ZooKeeper(self.start_zookeeper()?),
-            Layout::Directory => Servers::Directory(TempDir::new()?),
+            Layout::Directory => Servers::Directory(directory_on_disk()?),
         };
 
         if let Some(limit) = self.connection_limit {
@@ -132,6 +132,12 @@ impl Options {
         }
         Ok(options.start(self.ensemble_size)?)
     }
+}
+
+/// A temporary directory that can keep periods. On some machines, `/tmp` is in memory.
+pub fn directory_on_disk() -> Result<TempDir> {
+    let is_in_memory = rustix::fs::statfs(std::env::temp_dir())?.f_type == libc::TMPFS_MAGIC;
+    Ok(if is_in_memory { TempDir::new_in("/var/tmp")? } else { TempDir::new()? })
 }
 
 /// Redis counts the connections of sentinels, replicas and other members towards its limit.

@@ -17,7 +17,7 @@ use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::codec::{keys, reply};
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::{FencingToken, micros};
-use crate::node::{Identity, NodeErrorKind};
+use crate::node::{Cause, Identity, NodeErrorKind};
 
 /// How far a counter can be ahead of the server's clock without being recorded in [`keys::TOP`], in
 /// microseconds. The scripts have the same constant.
@@ -68,7 +68,7 @@ pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fa
             "its marker ({}) was written by a later version of this library; update this client",
             keys::MARKER
         );
-        return Err(Failure::new(NodeErrorKind::Foreign, detail));
+        return Err(Failure::new(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
     }
     Ok(stored.to_owned())
 }

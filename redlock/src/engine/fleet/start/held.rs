@@ -2,17 +2,14 @@
 //!
 //! `init` ends all quarantines. A node that has forgotten a held lock can then grant it again.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{Either, join_all, select};
 
-use crate::engine::fleet::Driver;
 use crate::env::Env;
-use crate::id::{LockName, MemoryStatus};
-use crate::node::{Cause, Code, Node, NodeError, NodeErrorKind};
-use crate::telemetry::events;
+use crate::id::LockName;
+use crate::node::{Cause, Node, NodeError, NodeErrorKind};
 
 /// The minimum time that a node gets to list its locks.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,34 +17,6 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The number of names that are inspected on a node.
 const MAX_INSPECTED: usize = 1_000;
-/// The number of names in a warning.
-const MAX_LOGGED: usize = 10;
-
-/// Logs a warning if any lock is held. Skips the nodes that show no trace of a marker, and those
-/// that fail.
-pub(crate) async fn warn_of_held_locks(driver: &Driver) {
-    let used: Vec<_> = driver
-        .nodes()
-        .iter()
-        .filter(|node| node.memory_status() != MemoryStatus::Unmarked(None))
-        .cloned()
-        .collect();
-    let lists = held_locks(&*driver.env, &used, driver.node_timeout).await;
-
-    let mut held = BTreeSet::new();
-    for names in lists.into_iter().filter_map(Result::ok) {
-        held.extend(names);
-    }
-    if held.is_empty() {
-        return;
-    }
-
-    let names: Vec<_> = held.iter().take(MAX_LOGGED).map(ToString::to_string).collect();
-    let more = if held.len() > MAX_LOGGED { " and more" } else { "" };
-    let found = format!("init is running while locks are held: {}{more}", names.join(", "));
-    let advice = "stop their holders: other clients may get these locks too";
-    events::preflight_warning("", Code::InitWithHeldLocks.name(), &found, advice);
-}
 
 /// The locks that are held on each node. A list may be incomplete, because only `MAX_INSPECTED`
 /// names are inspected.

@@ -158,6 +158,11 @@ impl Checks {
         lock(&self.records)[node].refused = Some(server);
     }
 
+    /// Whether a server has failed the checks, and none has passed in its place.
+    pub(crate) fn has_refused(&self) -> bool {
+        lock(&self.records).iter().any(|record| record.refused.is_some())
+    }
+
     /// Records a failed attempt, unless the current process has already passed.
     pub(crate) fn fail(&self, node: usize, result: CheckState) {
         let state = &mut lock(&self.records)[node].state;

@@ -40,7 +40,7 @@ impl Driver {
         }
     }
 
-    /// Records the servers that evict keys for a single inspection, which vets no server.
+    /// Records the servers that evict keys, before any is vetted.
     pub(crate) fn note_eviction_unvetted(&self, report: &Report, criteria: Criteria) {
         for (index, node) in self.nodes.iter().enumerate() {
             let finding = report.eviction(node.address());

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::deadline::before;
-use crate::engine::fleet::start::only_costs_a_vote;
 use crate::engine::fleet::voting::preflight::{self, Criteria, OneLine, Report};
 use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver, Probed};
@@ -169,9 +168,9 @@ async fn vet_after_failed_probe(
         return conclude(driver, node, server, Some(&report), strict);
     }
 
-    // Mark the node as unfit if the error is permanent, it is a replica, or it refuses the login or
-    // TLS handshake. Callers do not wait for an unfit node.
-    let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
+    // Mark the node as unfit if the error is permanent, or if it is a replica. Callers do not wait
+    // for an unfit node.
+    let is_unfit = !error.kind.is_transient() || error.kind == NodeErrorKind::ReadOnly;
 
     // Change the error's kind to the transient `NotReady`. If the node grants a lock before it is
     // vetted, the grant is rejected with this kind. The node is evidently working again by then, so

@@ -56,8 +56,12 @@ impl Store {
     }
 
     pub(super) fn supports(&self, script: &str) -> bool {
-        let is_missing = self.layout == Layout::ZooKeeper && matches!(script, "at_least" | "revoke");
-        if script == "shared" { self.is_redis() } else { !is_missing }
+        match script {
+            "shared" => self.is_redis(),
+            "at_least" | "revoke" => self.layout != Layout::ZooKeeper,
+            "once_per" | "give_back" | "next_period" => self.layout != Layout::OneMemcached,
+            _ => true,
+        }
     }
 
     /// The time for which the store may keep a lock beyond its TTL.

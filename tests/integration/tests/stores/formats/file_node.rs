@@ -6,6 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
+use redlock_testkit::servers::directory_on_disk;
 use tempfile::TempDir;
 
 use super::fixture::{Clocks, content};
@@ -29,7 +30,7 @@ impl Directory {
 
     /// Loads a fixture, and gives this name to the folder of its clock.
     fn load_as(fixture: &Fixture, folder: &str) -> Self {
-        let root = tempfile::tempdir().unwrap();
+        let root = directory_on_disk().unwrap();
         let files = fixture.saved["files"].as_table().unwrap();
         let saved_folder = files.keys().find_map(|name| name.strip_suffix("/alive")).unwrap();
 

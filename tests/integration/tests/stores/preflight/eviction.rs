@@ -3,10 +3,13 @@
 use std::time::{Duration, Instant};
 
 use futures::executor::block_on;
-use redlock::backend::redis::RedisConfig;
+use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
-use redlock::{Locks, LocksBuilder};
-use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, patient, steady_cluster, steady_sentinels};
+use redlock::{Locks, LocksBuilder, Protections};
+use redlock_testkit::support::{
+    CONNECT_TIMEOUT, LIMIT, eventually, patient, redis_config, steady_cluster, steady_sentinels,
+};
 
 use crate::preflight::{builder, set};
 
@@ -58,6 +61,19 @@ fn evicting_master_behind_sentinels_takes_no_new_locks() {
         patient().redis(config.connect_timeout(CONNECT_TIMEOUT)),
         group.master().unwrap(),
     );
+}
+
+#[test]
+#[ignore = "second tier: waits for the regular check"]
+fn node_that_the_caller_has_started_is_checked_regularly() {
+    let server = RedisServer::start().unwrap();
+    let config = redis_config(&server.url()).restart_guard(false);
+    let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
+    let locks = block_on(patient().restart_guard(false).node(node).build()).unwrap();
+    try_lock(&locks).unwrap();
+
+    begin_to_evict(&server);
+    eventually("the client notices", || try_lock(&locks).is_err_and(|error| error.contains("volatile-lru")));
 }
 
 #[test]

@@ -87,11 +87,21 @@ pub(super) fn election_has_one_leader(fixture: &Fixture, name: &str) {
     assert!(election.leader().unwrap().unwrap().epoch > first.epoch);
 }
 
+#[track_caller]
+fn assert_period_is_refused(fixture: &Fixture, job: &Lock) {
+    let error = job.acquire().unwrap_err();
+    if fixture.servers.is_quorum() {
+        assert!(matches!(error, AcquireError::CannotListPeriods { .. }), "{error}");
+    } else {
+        assert!(matches!(error, AcquireError::PeriodNotKept { .. }), "{error}");
+    }
+}
+
 pub(super) fn job_starts_once_per_period(fixture: &Fixture, name: &str) {
     let job = fixture.client().lock(name).once_per(PERIOD);
     let rival = fixture.client().lock(name).once_per(PERIOD);
-    if !fixture.store.features.lists && fixture.client().as_async().nodes().len() > 1 {
-        assert!(matches!(job.acquire(), Err(AcquireError::CannotListPeriods { .. })));
+    if !fixture.store.features.lists {
+        assert_period_is_refused(fixture, &job);
         return;
     }
 
@@ -113,8 +123,8 @@ pub(super) fn job_starts_once_per_period(fixture: &Fixture, name: &str) {
 
 pub(super) fn job_counts_once_it_has_succeeded(fixture: &Fixture, name: &str) {
     let [job, rival] = [(); 2].map(|()| fixture.client().lock(name).once_per(LONG).retry_failed());
-    if !fixture.store.features.lists && fixture.client().as_async().nodes().len() > 1 {
-        assert!(matches!(job.acquire(), Err(AcquireError::CannotListPeriods { .. })));
+    if !fixture.store.features.lists {
+        assert_period_is_refused(fixture, &job);
         return;
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::executor::block_on;
 use redlock::blocking::{LockGuard, Locks};
 use redlock::config::Config;
-use redlock::{AcquireError, FencingToken, Instant, LocksBuilder};
+use redlock::{AcquireError, BuildError, FencingToken, Instant, LocksBuilder};
 use redlock_testkit::child::Process;
 use redlock_testkit::servers::{Options, Servers};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, SHORT_TTL};
@@ -74,9 +74,14 @@ impl Fixture {
         Config::from_file(self.config_path()).unwrap().into_builder().unwrap().wait_at_most(LIMIT)
     }
 
-    /// Ends all quarantines, and waits for a first grant. No lock may be held.
+    /// Ends all quarantines, and waits for a first grant. No lock may be in use, but an earlier
+    /// promise may have left its keys.
     pub(super) fn init(&self) {
-        next_token(&self.builder().init_blocking().unwrap(), "first");
+        let locks = match self.builder().init_blocking() {
+            Err(BuildError::LocksHeld { forced, .. }) => forced.init_blocking(),
+            result => result,
+        };
+        next_token(&locks.unwrap(), "first");
     }
 
     /// A client with its own connections, as another process would have.

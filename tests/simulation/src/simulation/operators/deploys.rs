@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select;
+use redlock::BuildError;
 use redlock::node::{MemoryStatus, Node};
 
 use super::Procedure;
@@ -64,7 +65,12 @@ impl World {
                 let visible = stored().into_iter().filter(|key| before.contains(key));
                 let visible: Vec<_> = visible.map(|(_, owner)| owner).collect();
                 self.ledger.tell(&Event::Initialising { visible: &visible });
-                return drop(Box::pin(builder().init()).await);
+                if let Err(BuildError::LocksHeld { forced, .. }) = Box::pin(builder().init()).await
+                    && self.forces_init
+                {
+                    drop(Box::pin(forced.init()).await);
+                }
+                return;
             }
             if are_admitted(&nodes) || self.sim.now() > limit {
                 return;

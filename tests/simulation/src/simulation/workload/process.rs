@@ -159,9 +159,11 @@ impl World {
 fn result_of<T>(built: &Result<T, BuildError>) -> CallResult {
     match built {
         Ok(_) => CallResult::Ok,
-        Err(error @ (BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. })) => {
-            CallResult::Unavailable(error.to_string())
-        }
+        Err(
+            error @ (BuildError::NoQuorum { .. }
+            | BuildError::InitIncomplete { .. }
+            | BuildError::LocksHeld { .. }),
+        ) => CallResult::Unavailable(error.to_string()),
         Err(error) => CallResult::Rejected(error.to_string()),
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{ExaminedNode, Finding, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
+use crate::engine::fleet::start;
 use crate::id::Incarnation;
 use crate::node::{Code, Detail, Effect, IdStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
@@ -192,9 +193,9 @@ impl Report {
         self.findings.iter().map(Finding::severity).max().unwrap_or(Severity::Good)
     }
 
-    /// The findings that make a build fail, the worst first: errors, and in strict mode warnings
-    /// too. Unreachable nodes are handled elsewhere. Outside of strict mode, nodes that refuse
-    /// writes are tolerated while the others are a quorum.
+    /// The findings that keep servers from voting, the worst first: errors, and in strict mode
+    /// warnings too. Unreachable nodes are handled elsewhere. Outside of strict mode, nodes that
+    /// refuse writes are tolerated while the others are a quorum.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
         let severities: &[Severity] =
             if strict { &[Severity::Error, Severity::Warning] } else { &[Severity::Error] };
@@ -209,7 +210,28 @@ impl Report {
         refused
     }
 
-    /// Whether the finding only costs the vote of one node, and enough other nodes are left.
+    /// Whether a client may start despite these [`refused`](Self::refused) findings: each only costs
+    /// its node's vote, and the nodes without an error can form a quorum.
+    pub(crate) fn allows_start_despite(&self, refused: &[Finding]) -> bool {
+        let has_error = |node: &str| self.of_node(node).any(|found| found.severity() == Severity::Error);
+        let lost_votes = self.nodes.iter().filter(|node| has_error(node)).count();
+
+        refused.iter().all(only_costs_a_vote) && !self.quorum.blocked_by(lost_votes)
+    }
+
+    /// Adds an obstacle for each node whose settings cost it its vote with a new client.
+    pub(crate) fn without_refused_votes(mut self) -> Self {
+        for finding in self.refused(false) {
+            let Some(node) = &finding.node else { continue };
+            if only_costs_a_vote(&finding) && finding.error().is_none() {
+                let detail = finding.to_string_without_node();
+                self.add_unfit(&NodeError::not_applied(node, NodeErrorKind::Unsupported, detail));
+            }
+        }
+        self
+    }
+
+    /// Whether the finding is about a node that refuses writes, and enough other nodes are left.
     fn is_outvoted(&self, finding: &Finding) -> bool {
         if !refuses_writes(finding) {
             return false;
@@ -299,6 +321,13 @@ fn measured_time(finding: &Finding) -> Option<Duration> {
 
 fn is_passed_clock(finding: &Finding, node: &str) -> bool {
     finding.is(Code::ClockAgrees) && finding.node.as_deref() == Some(node)
+}
+
+/// Whether the finding's node is no worse than one that is down. Addresses that lead to the wrong
+/// servers are worse, because other clients may count their votes.
+fn only_costs_a_vote(finding: &Finding) -> bool {
+    let is_misdirected = finding.is(Code::SeveralStores) || finding.is(Code::WrongServer);
+    finding.node.is_some() && !is_misdirected && finding.error().as_ref().is_none_or(start::only_costs_a_vote)
 }
 
 fn refuses_writes(finding: &Finding) -> bool {
