@@ -269,6 +269,10 @@ fn without_script(text: &str) -> &str {
 /// scripts can write regardless of it.
 pub(crate) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
 
+/// Advice for a server that lacks a command of the scripts.
+pub(crate) const RESTORE_COMMANDS: &str = "remove their rename-command lines from its configuration, and restart \
+    it; ACL rules can deny them to other users instead";
+
 /// Advice for when a Cluster redirects a client that is not configured for a Cluster.
 const CLUSTER_HINT: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
     (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true. Either needs restartGuard = false";
@@ -331,6 +335,10 @@ pub(crate) fn refused_by_server(
         Some(NodeErrorKind::Denied) => format!("; the ACL user needs {}", acl_rule()),
         _ if has_reason(text, "NOSCRIPT") => {
             "; the server has lost the scripts, and the client reloads them: try again".to_owned()
+        }
+        // Redis 6 cannot test for its commands in advance, and this error does not name the command.
+        _ if has_reason(text, "Unknown Redis command") || has_reason(text, "Unknown command") => {
+            format!("; locks need GET, SET, DEL, PEXPIRE, PTTL and TIME: {RESTORE_COMMANDS}")
         }
         _ => remedy(text).to_owned(),
     };

@@ -158,6 +158,8 @@ pub(crate) struct Readings {
     refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
+    /// The commands that the scripts need and the server does not have.
+    unknown: Vec<&'static str>,
     /// Whether the ACL certainly forbids `CLIENT TRACKING`.
     must_poll: bool,
     /// Whether the default user can log in without a password. `None` if that was not checked.
@@ -183,6 +185,7 @@ impl Readings {
 
         let needed = permissions::needed(config);
         let missing = permissions::missing(&needed, &checked);
+        let unknown = permissions::unknown(&needed, &checked);
         let may_track = checked.may().and_then(|may| may.get(needed.len()));
         let must_poll = may_track == Some(&check::May::No);
         let refusal = match checked {
@@ -196,6 +199,7 @@ impl Readings {
             settings,
             refusal,
             missing,
+            unknown,
             must_poll,
             open: user.open,
             may_replay: user.may_replay,

@@ -121,6 +121,24 @@ fn each_missing_permission_is_named_and_fails_the_build() {
 }
 
 #[test]
+fn disabled_command_is_told_from_a_denied_one() {
+    let options = ["DEL", "PEXPIRE"]
+        .into_iter()
+        .fold(RedisServer::options(), |options, command| options.args(["--rename-command", command, ""]));
+    let server = options.start().unwrap();
+
+    let (findings, text) = refused(builder([server.admin_url()]));
+    let [finding] = findings.as_slice() else { panic!("{text}") };
+    assert!(finding.text().ends_with("disabled commands that locks need: DEL, PEXPIRE"), "{text}");
+    assert!(text.contains("rename-command") && !text.contains("ACL SETUSER"), "{text}");
+
+    server.command(&["ACL", "SETUSER", "default", "-pttl"]).unwrap();
+    let (findings, text) = refused(builder([server.admin_url()]));
+    let [_, denied] = findings.as_slice() else { panic!("{text}") };
+    assert_eq!(denied.advice(), Some("ACL SETUSER default +pttl"));
+}
+
+#[test]
 fn keys_that_are_not_allowed_are_named() {
     let server = RedisServer::start().unwrap();
     let url = user(&server, "locker", "pw", &["resetkeys", "~redlock:*"]);

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::permissions;
-use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
+use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, RESTORE_COMMANDS};
 use crate::id::Readable;
 use crate::node::{Code, Detail, Finding, NodeErrorKind};
 
@@ -135,6 +135,13 @@ pub(super) fn not_permitted(user: &str, missing: &[String]) -> Finding {
         .error(format!("does not allow user {user}: {}", missing.join(", ")))
         .with_advice(format!("ACL SETUSER {} {}", Readable(user), permissions::acl_rules(missing)))
         .blocking(NodeErrorKind::Denied)
+}
+
+pub(super) fn lacks_commands(commands: &[&str]) -> Finding {
+    Code::NotPermitted
+        .error(format!("has renamed or disabled commands that locks need: {}", commands.join(", ")))
+        .with_advice(RESTORE_COMMANDS)
+        .blocking(NodeErrorKind::Unsupported)
 }
 
 pub(super) fn no_password() -> Finding {

@@ -363,6 +363,13 @@ impl Judgement<'_> {
             }
         };
 
+        if !self.readings.unknown.is_empty() {
+            self.add(findings::lacks_commands(&self.readings.unknown));
+            if missing.is_empty() {
+                return;
+            }
+        }
+
         let finding = if !missing.is_empty() {
             findings::not_permitted(self.client.user, missing)
         } else if self.readings.must_poll {

@@ -78,7 +78,11 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
     let (allowed, denied): (Vec<_>, Vec<_>) = needed.iter().zip(may).partition(|(_, may)| **may == May::Yes);
 
     let mut missing = Vec::new();
-    for (need, _) in denied {
+    for (need, may) in denied {
+        if *may == May::NoSuchCommand {
+            continue;
+        }
+
         // The server does not report whether the command or the key is forbidden, so infer that
         // from the combinations that are allowed.
         let is_command_allowed = allowed.iter().any(|(other, _)| other.name == need.name);
@@ -93,6 +97,17 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
 
     missing.dedup();
     Ok(missing)
+}
+
+/// The `needed` commands that the server does not have. No permission helps with those.
+pub(super) fn unknown(needed: &[Need], checked: &CheckResult) -> Vec<&'static str> {
+    let mut unknown = Vec::new();
+    for (need, may) in needed.iter().zip(checked.may().unwrap_or_default()) {
+        if *may == May::NoSuchCommand && !unknown.contains(&need.name) {
+            unknown.push(need.name);
+        }
+    }
+    unknown
 }
 
 /// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into

@@ -53,6 +53,7 @@ fn readings(info: String) -> Readings {
         may_reply_early: false,
         refusal: None,
         missing: Ok(Vec::new()),
+        unknown: Vec::new(),
         must_poll: false,
         open: None,
         may_replay: None,
