@@ -19,9 +19,9 @@ pub(crate) type Decoder<T> = fn(Returned) -> Result<T, ProtocolError>;
 pub(crate) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
 
 /// The message for a server that refuses to load the scripts. This happens if it has been out of
-/// memory ever since it started.
+/// memory ever since it started, lost its scripts, or got a new marker.
 const UNKNOWN_SCRIPTS: &str =
-    "the server has lost the lock scripts and refuses to load them, so its locks can only expire";
+    "the server lacks the current lock scripts and refuses to load them, so its locks can only expire";
 
 /// Returns the cause to report for a request whose connection ended before the reply. Only "cannot
 /// serve" is passed on, because other causes, such as a missing script, would wrongly suggest that

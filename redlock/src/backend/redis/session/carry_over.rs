@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
 
-use super::handshake::Facts;
+use super::handshake::{Facts, with_load_timeout};
 use super::marker::{self, Marker, MarkerUpdate};
+use super::script_loading::Bundle;
 use super::state::NodeState;
 use super::{aof, script_loading};
 use crate::backend::common::failure::Failure;
@@ -22,7 +23,8 @@ use crate::protocol::safety::aof::AofVerdict;
 /// incarnation stays the same, so there is no quarantine. With `trustAof`, also records whether the
 /// server syncs each write.
 ///
-/// Returns the marker that is stored afterwards.
+/// Returns the marker that is stored afterwards. On a full server, that can be
+/// [the old one](must_keep_text).
 pub(crate) fn carry_over<'a>(
     state: &'a NodeState,
     connection: &'a Arc<Connection>,
@@ -31,7 +33,7 @@ pub(crate) fn carry_over<'a>(
     Box::pin(async move {
         let Facts { server, marker, .. } = facts;
         let text = match marker {
-            Marker::Unmarked { earlier: Some(text), .. } => {
+            Marker::Unmarked { earlier: Some(text), stored } => {
                 let check = has_kept_data(state, connection, facts, text);
                 let is_intact = state.dialer.timed("the check for lost data", check).await?;
                 if !is_intact {
@@ -39,6 +41,10 @@ pub(crate) fn carry_over<'a>(
                     // marker, and then removed the signature.
                     let read = marker::read(connection, server);
                     return state.dialer.timed("the read of the marker", read).await;
+                }
+
+                if must_keep_text(state, connection, facts, text).await? {
+                    return Ok(Marker::Marked { stored: stored.clone(), text: text.clone() });
                 }
                 text
             }
@@ -49,6 +55,36 @@ pub(crate) fn carry_over<'a>(
         let update = update(state, connection, server, marker, text, is_synced(state, facts, text));
         state.dialer.timed("the update of the marker", update).await
     })
+}
+
+/// Whether the marker of a server that has kept its data must stay in use with its outdated
+/// replication id.
+///
+/// The scripts contain the marker's text, and a full Valkey refuses to load new ones, so an update
+/// would end every renewal. The old text is as safe as a new one, because only a session that has
+/// checked for lost data accepts it. A later session updates it once there is memory again.
+async fn must_keep_text(
+    state: &NodeState,
+    connection: &Connection,
+    facts: &Facts,
+    text: &Text,
+) -> Result<bool, Failure> {
+    let server = &facts.server;
+
+    // Another process has no scripts for the old text, and a wrong claim to be synced must not stay.
+    if text.process != server.run_id || text.durable != is_synced(state, facts, text) {
+        return Ok(false);
+    }
+
+    let head = marker_text::head(text.marker.incarnation, &text.marker.node_set);
+    let floor = marker_text::floor(text.marker.floor);
+    let tail = marker_text::tail(text.durable, &server.run_id, &server.history);
+    let updated = format!("{head} {} {} {floor} {tail}", text.born, text.marker.until);
+
+    // Load all of the new scripts first, because they may be what fills the server.
+    let bundle = Bundle::new(state, server, &marker::compare(updated, &server.run_id, &server.history));
+    let is_loaded = with_load_timeout(state, Box::pin(bundle.preload(connection))).await?;
+    Ok(!is_loaded)
 }
 
 /// Whether the marker should state that each write is synced. Only a client with `trustAof` has

@@ -179,10 +179,10 @@ fn is_ordinary(state: &NodeState, facts: &Facts) -> bool {
 
 /// Runs `load` with a timeout that grows each time it expires. If all clients of a slow server kept
 /// giving up and loading again, the server would stay too slow for any of them to succeed.
-async fn with_load_timeout(
+pub(super) async fn with_load_timeout<T>(
     state: &NodeState,
-    load: BoxFuture<'_, Result<Option<Opened>, Failure>>,
-) -> Result<Option<Opened>, Failure> {
+    load: BoxFuture<'_, Result<T, Failure>>,
+) -> Result<T, Failure> {
     let factor = state.load_timeout_factor.load(Ordering::Relaxed);
     let in_time = state.dialer.timed_long(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
 

@@ -131,6 +131,17 @@ impl Bundle {
         hashes.ok_or_else(|| not_redis("it has lost a script"))
     }
 
+    /// Loads the scripts ahead of their marker. Returns `false` if the server is too full for any of
+    /// them.
+    pub(crate) async fn preload(&self, connection: &Connection) -> Result<bool, Failure> {
+        let load = |text: String| connection.command("SCRIPT", vec!["LOAD".into(), text.into()]);
+        match try_join_all(self.scripts().into_iter().map(load)).await {
+            Ok(_) => Ok(true),
+            Err(refusal) if refusal.kind == NodeErrorKind::ReadOnly => Ok(false),
+            Err(failure) => Err(failure),
+        }
+    }
+
     /// Matches the hashes that the server returned to their scripts, in the order of
     /// [`Self::scripts`].
     fn assign(&self, hashes: &[Str]) -> Option<Hashes> {

@@ -6,7 +6,7 @@ use redlock_testkit::asking::{RETENTION, counter, extension, fenced};
 use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::{eventually, patient};
+use redlock_testkit::support::{LONG, eventually, patient};
 
 use super::refusals::mark;
 use super::*;
@@ -16,6 +16,7 @@ on_every_redis!(
     locks_are_renewed_and_released_without_script_load,
     refused_script_load_is_reported,
     its_marker_can_be_changed,
+    lock_is_renewed_after_a_backup_without_script_load,
 );
 
 fn fill(server: &RedisServer) {
@@ -101,6 +102,31 @@ fn its_marker_can_be_changed(redis: RedisKind) {
     let node = connected(config(&server).restart_guard(true));
     fill(&server);
     assert!(matches!(mark(&node).unwrap(), MemoryStatus::Marked(_)));
+}
+
+fn lock_is_renewed_after_a_backup_without_script_load(redis: RedisKind) {
+    let server = redis.options().arg("--repl-diskless-sync-delay", "0").start().unwrap();
+    say(&server, &["ACL", "SETUSER", "locker", "+config|get"]);
+    let way = HostileServer::before(&server);
+    let locks = block_on(patient().nodes([way.url()]).ttl(LONG).max_ttl(LONG).init()).unwrap();
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
+    let marker = || say(&server, &["GET", "#redlock:marker"]);
+    let before = marker();
+
+    // A replica changes the replication id, as a backup does. A new connection notices that at once.
+    drop(server.start_replica().unwrap());
+    fill(&server);
+    takes_no_scripts(&server, &way);
+    say(&server, &["CLIENT", "KILL", "USER", "locker"]);
+    eventually("the lock is renewed", || block_on(guard.extend()).is_ok());
+    assert_eq!(marker(), before);
+
+    say(&server, &["CONFIG", "SET", "maxmemory", "0"]);
+    say(&server, &["ACL", "SETUSER", "locker", "+script|load"]);
+    way.be_honest();
+    say(&server, &["CLIENT", "KILL", "USER", "locker"]);
+    eventually("the marker is updated", || marker() != before);
+    eventually("the lock is renewed", || block_on(guard.extend()).is_ok());
 }
 
 #[test]
