@@ -9,6 +9,7 @@ mod echoes;
 mod faults;
 mod first_round_trip;
 mod full;
+mod idle_wakeups;
 mod lost_scripts;
 mod permissions;
 mod persistence;

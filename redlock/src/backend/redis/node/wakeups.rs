@@ -5,14 +5,14 @@
 //! its `PTTL`, which both shows whether the lock is free and subscribes to the key's next change.
 //! The read goes through `echo.lua`, so that each reply has a call id.
 //!
-//! The connection is opened for the first waiter, and closed when nobody has waited for 5 to 10 s.
+//! The connection is opened for the first waiter, and closed when nobody has waited for 10 s.
 //! While it opens, watches [poll](early_reads).
 
 mod early_reads;
 mod key_watch;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use fred::interfaces::TrackingInterface;
@@ -32,14 +32,14 @@ use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection::Connection;
 use crate::backend::redis::transport::fred_client::{Client, ClientGuard};
 use crate::backend::redis::transport::login;
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
 use crate::telemetry;
 use key_watch::{KeyState, KeyWatch};
 
-/// The interval between checks for waiters. The connection is closed when two checks in a row find
-/// none.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The connection is closed this long after the last waiter has left.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait before retrying a server that refuses notifications. Jitter can double it. The
 /// pause is long because connecting and logging in cost as much as hundreds of rounds: with the
 /// normal reconnect backoff, fifty processes had no time left for locks.
@@ -67,6 +67,8 @@ struct WakeupConnection {
     watchers: Arc<Watchers<Vec<u8>, ()>>,
     /// The number of watches that are using the connection or waiting for it.
     users: AtomicUsize,
+    /// When a watch last stopped using the connection.
+    last_use: Mutex<Instant>,
     /// Limits the watches that poll while the connection opens.
     polling_watches: Semaphore,
     /// Whether a refusal was logged since the server last accepted tracking.
@@ -102,6 +104,7 @@ impl Wakeups {
             state: watch::Sender::new(WakeupState::unused()),
             watchers: Arc::default(),
             users: AtomicUsize::new(0),
+            last_use: Mutex::default(),
             polling_watches: Semaphore::new(early_reads::MAX_POLLING_WATCHES),
             is_refusal_logged: AtomicBool::new(false),
             stop: Notify::new(),
@@ -168,6 +171,7 @@ impl User {
 
 impl Drop for User {
     fn drop(&mut self) {
+        *lock(&self.0.last_use) = self.0.node_state.env.now();
         self.0.users.fetch_sub(1, Ordering::SeqCst);
     }
 }
@@ -380,21 +384,26 @@ impl WakeupConnection {
     async fn idle(&self) {
         let env = &self.node_state.env;
         loop {
-            while self.users.load(Ordering::SeqCst) > 0 {
-                env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
-            }
-            env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
+            env.sleep_until(self.idle_at()).await;
 
-            let is_closed = self.state.send_if_modified(|state| self.close_if_unused(state));
+            let now = env.now();
+            let is_closed = self.state.send_if_modified(|state| self.close_if_idle(state, now));
             if is_closed {
                 return;
             }
         }
     }
 
-    fn close_if_unused(&self, state: &mut WakeupState) -> bool {
+    /// The earliest time at which the connection can have been unused for [`IDLE_TIMEOUT`].
+    fn idle_at(&self) -> Instant {
+        let is_used = self.users.load(Ordering::SeqCst) > 0;
+        let last_use = if is_used { self.node_state.env.now() } else { *lock(&self.last_use) };
+        last_use.saturating_add(IDLE_TIMEOUT)
+    }
+
+    fn close_if_idle(&self, state: &mut WakeupState, now: Instant) -> bool {
         // A new waiter increments `users` before it reads the state, so this check cannot miss one.
-        if self.users.load(Ordering::SeqCst) > 0 {
+        if now < self.idle_at() {
             return false;
         }
 
