@@ -20,6 +20,8 @@ use crate::support::eventually;
 pub enum Outage {
     Hangs,
     Fails,
+    /// Fails as the standard library does, with this text from the C library.
+    Reports(&'static str),
 }
 
 #[derive(Debug)]
@@ -102,6 +104,10 @@ impl Env for Resolver {
         match *self.outage.lock().unwrap() {
             Some(Outage::Hangs) => return Box::pin(std::future::pending()),
             Some(Outage::Fails) => return Box::pin(async { Err(io::ErrorKind::TimedOut.into()) }),
+            Some(Outage::Reports(text)) => {
+                let error = io::Error::other(format!("failed to lookup address information: {text}"));
+                return Box::pin(async { Err(error) });
+            }
             None => {}
         }
 

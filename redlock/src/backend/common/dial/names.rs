@@ -388,19 +388,17 @@ fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {
 fn is_temporary(error: &io::Error) -> bool {
     /// `WSAHOST_NOT_FOUND` and `WSANO_DATA`. Other systems report a missing name without a code.
     const NO_SUCH_NAME: [i32; 2] = [11_001, 11_004];
-    /// `EAI_AGAIN` in glibc and musl. On Unix, the standard library keeps only the text of that
-    /// code.
-    const TRY_AGAIN: [&str; 2] = ["temporary failure in name resolution", "try again"];
 
     if let Some(code) = error.raw_os_error() {
         return !NO_SUCH_NAME.contains(&code);
     }
-    if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock) {
+
+    #[cfg(unix)]
+    if crate::env::is_try_again(error) {
         return true;
     }
 
-    let message = error.to_string().to_ascii_lowercase();
-    TRY_AGAIN.iter().any(|text| message.ends_with(text))
+    matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
 }
 
 #[cfg(test)]

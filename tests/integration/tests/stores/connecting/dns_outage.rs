@@ -40,6 +40,62 @@ fn redis_reconnects_with_tls() {
     assert_reconnects(builder, tls_address(&server));
 }
 
+/// Makes the C library translate its message for `EAI_AGAIN`, with a locale and a catalogue in
+/// `folder`. Returns the translation.
+#[cfg(target_env = "gnu")]
+#[allow(unsafe_code, reason = "locales have no safe interface")]
+fn translate_lookup_errors(folder: &std::path::Path) -> &'static str {
+    use std::ffi::{CStr, CString, c_char};
+
+    unsafe extern "C" {
+        fn bindtextdomain(domain: *const c_char, folder: *const c_char) -> *mut c_char;
+    }
+    const ORIGINAL: &str = "Temporary failure in name resolution";
+    const TRANSLATED: &str = "Namensaufloesung gestoert";
+
+    // A catalogue with one message: the header, the length and offset of each text, and the texts.
+    let [original, translated] = [ORIGINAL, TRANSLATED].map(|text| u32::try_from(text.len()).unwrap());
+    let numbers = [0x9504_12de, 0, 1, 28, 36, 0, 44, original, 44, translated, 45 + original];
+    let mut catalogue = numbers.map(u32::to_ne_bytes).concat();
+    catalogue.extend(format!("{ORIGINAL}\0{TRANSLATED}\0").bytes());
+
+    let messages = folder.join("xx/LC_MESSAGES");
+    std::fs::create_dir_all(&messages).unwrap();
+    std::fs::write(messages.join("libc.mo"), catalogue).unwrap();
+    std::fs::copy("/usr/lib/locale/C.utf8/LC_MESSAGES/SYS_LC_MESSAGES", messages.join("SYS_LC_MESSAGES"))
+        .unwrap();
+
+    let path = CString::new(folder.to_str().unwrap()).unwrap();
+    // SAFETY: The test has its own process, in which no other thread uses the environment or the
+    // locale yet. All arguments are C strings.
+    let text = unsafe {
+        std::env::set_var("LOCPATH", folder);
+        std::env::remove_var("LANGUAGE");
+        bindtextdomain(c"libc".as_ptr(), path.as_ptr());
+        libc::setlocale(libc::LC_MESSAGES, c"xx".as_ptr());
+        CStr::from_ptr(libc::gai_strerror(libc::EAI_AGAIN))
+    };
+    assert_eq!(text.to_str(), Ok(TRANSLATED));
+    TRANSLATED
+}
+
+#[cfg(target_env = "gnu")]
+#[test]
+fn translated_lookup_error_keeps_the_address() {
+    redlock_testkit::isolated(|| {
+        let folder = tempfile::tempdir().unwrap();
+        let translated = translate_lookup_errors(folder.path());
+
+        let server = RedisServer::start().unwrap();
+        let resolver = Resolver::new(&[&server.address()]);
+        let guard = hold(client("redis://node.test").env(resolver.clone()));
+
+        resolver.begin_outage(Outage::Reports(translated));
+        server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+        assert_renews(&guard);
+    });
+}
+
 #[test]
 fn memcached_reconnects() {
     let server = MemcachedServer::start().unwrap();

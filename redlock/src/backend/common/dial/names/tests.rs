@@ -43,11 +43,10 @@ async fn temporary_failure_keeps_the_address_but_no_such_name_removes_it() {
     let (dialer, env) = dialer_that_knows(address).await;
 
     for (error, expected) in [
-        (lookup_error("Temporary failure in name resolution"), Some(vec![address])),
-        (lookup_error("Try again"), Some(vec![address])),
+        (io::ErrorKind::TimedOut.into(), Some(vec![address])),
         (io::Error::from_raw_os_error(11_002), Some(vec![address])),
         (lookup_error("Name or service not known"), None),
-        (lookup_error("Try again"), None),
+        (io::ErrorKind::TimedOut.into(), None),
     ] {
         env.hold_lookup().send(Err(error)).unwrap();
         assert_eq!(dialer.resolve(&server()).await.ok(), expected);
@@ -59,7 +58,7 @@ async fn refusal_at_a_remembered_address_does_not_show_a_stopped_server() {
     let (closed, _socket) = refusing().await;
     let (dialer, env) = dialer_that_knows(socket_address(&closed)).await;
 
-    env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+    env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
     let failure = dialer.open(&server()).await.map(drop).unwrap_err();
     assert_eq!(failure.cause, Cause::NoContact);
     assert!(failure.detail.contains("DNS") && failure.detail.contains("connection refused"), "{failure}");
@@ -86,7 +85,7 @@ async fn answer_ends_the_attempt_at_a_silent_remembered_address() {
 
     for answer in [Ok(vec![accepting().await]), Err(lookup_error("Name or service not known"))] {
         let (dialer, env) = dialer_that_knows(old).await;
-        env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+        env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
         let mut resolved = dialer.resolve(&server);
         assert!((&mut resolved).now_or_never().is_none());
 
@@ -102,7 +101,7 @@ async fn repeated_lookup_that_hangs_delays_neither_the_fallback_nor_the_next_att
     let (old, listener, _backlog) = silent().await;
     let server = server();
     let (dialer, env) = dialer_that_knows(old).await;
-    env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+    env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
     let mut resolved = dialer.resolve(&server);
     assert!((&mut resolved).now_or_never().is_none());
 
@@ -128,13 +127,13 @@ async fn lookups_are_repeated_only_at_the_start_of_each_failure() {
 
     for (duration, is_repeated) in [(REPEAT_PERIOD, false), (REPEAT_PERIOD / 2, true)] {
         for _ in 0..2 {
-            env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+            env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
             dialer.resolve(&server).await.unwrap();
             env.advance(duration / 2);
         }
 
         *lock(&env.lookups) = vec![vec![address]];
-        env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+        env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
         let repeated = dialer.repeat_until_answered(&server, &name, dialer.start_lookup(&server));
         assert_eq!(in_time(repeated).await.is_some(), is_repeated);
 
@@ -208,7 +207,7 @@ async fn unknown_ensemble_is_distrusted_unless_an_earlier_answer_has_confirmed_i
     let old = accepting().await;
 
     for (answer, is_distrusted) in [
-        (Err(lookup_error("Try again")), true),
+        (Err(io::ErrorKind::TimedOut.into()), true),
         (Err(lookup_error("Name or service not known")), true),
         (Ok(vec![accepting().await]), true),
         (Ok(vec![old]), false),
@@ -243,7 +242,7 @@ async fn suspicion_ends_for_a_name_that_is_no_longer_used() {
     let old = accepting().await;
     let (dialer, env) = dialer_that_knows(old).await;
     dialer.on_accepted();
-    env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+    env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
     dialer.resolve(&server()).await.unwrap();
 
     let refusal = || dialer.on_failure(Failure::new(NodeErrorKind::Denied, "wrong password")).kind;
