@@ -226,7 +226,15 @@ impl Dialer {
                 attempts.push(connect(address));
             }
 
-            let Some(finished) = within(&*self.env, delay, attempts.next()).await else { continue };
+            // The last attempt gets no timer. A tiny delay has always passed already, so the loop
+            // would never yield.
+            let finished = if untried.as_slice().is_empty() {
+                attempts.next().await
+            } else {
+                let Some(finished) = within(&*self.env, delay, attempts.next()).await else { continue };
+                finished
+            };
+
             match finished {
                 Some(Ok(connected)) => return Ok(connected),
                 Some(Err(error)) => errors.push(error),

@@ -80,3 +80,20 @@ fn an_expired_certificate_in_the_ca_file_is_refused() {
     let error = probe_pinned(&server.tls_url().unwrap(), &files).unwrap_err();
     assert!(error.detail.contains("has expired"), "{error}");
 }
+
+#[test]
+fn tiny_connect_timeout_fails_the_build() {
+    let hole = super::dead_ends::BlackHole::new();
+    let schemes =
+        ["redis", "memcached", "zookeeper"].into_iter().chain(cfg!(feature = "etcd").then_some("etcd"));
+
+    for scheme in schemes {
+        let builder =
+            client(&format!("{scheme}://{}", hole.address)).node_timeout(Duration::from_millis(100));
+        let build = builder.connect_timeout(Duration::from_nanos(1)).build();
+        let building = std::thread::spawn(|| block_on(build));
+
+        eventually("the build returns", || building.is_finished());
+        assert!(building.join().unwrap().is_err(), "{scheme}");
+    }
+}
