@@ -40,7 +40,7 @@ pub(crate) async fn run(state: Arc<NodeState>) {
 ///
 /// If the login is wrong or missing, Redis may close the connection without any reply once the
 /// errors for the handshake exceed 1 KB. The second handshake is shorter, so it gets the server's
-/// reason. With `trustAof`, it is only just short enough, and only on database 0.
+/// reason.
 async fn attempt(state: &Arc<NodeState>) -> Failure {
     let has_failed = || state.has_failed.load(Ordering::Relaxed);
     let is_first = state.is_new.load(Ordering::Relaxed) && !has_failed();

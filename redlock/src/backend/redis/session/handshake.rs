@@ -50,7 +50,7 @@ pub(crate) struct Facts {
     pub(crate) server: Server,
     pub(crate) marker: Marker,
     pub(crate) aof: AofMode,
-    /// Only read with `trustAof`, and not on a node's first attempt. A failure is ignored unless
+    /// Only read with `trustAof`, and not for a node's first session. A failure is ignored unless
     /// the server has restarted.
     pub(crate) replay: Option<Result<aof::Replay, Failure>>,
     clock: ClockReading,
@@ -218,11 +218,11 @@ fn read_facts<'a>(
         let identify = join3(select, read_time(state, connection), read_server(connection));
 
         // A new client seldom finds a server that has just restarted, so it reads the replay only
-        // on demand.
+        // on demand. That also keeps its second attempt short enough to learn why a login failed.
         let stored = join3(
             run_if(is_guarded, || marker::read_text(connection)),
             SettingReplies::read(connection, setting_names(state, trusts_aof, reads_ahead)),
-            run_if(trusts_aof && !is_first_attempt, || aof::read_replay(connection)),
+            run_if(trusts_aof && !is_new, || aof::read_replay(connection)),
         );
         let ahead = join3(
             run_if(is_first_attempt, || has_general_receipt(state, connection)),

@@ -123,10 +123,14 @@ fn refused_login_is_named(redis: RedisKind) {
     let address = server.address();
     block_on(client(format!("redis://:secret@{address}")).init()).unwrap();
 
-    for (login, reason) in [("", "NOAUTH"), (":wrong@", "WRONGPASS")] {
-        let error = block_on(client(format!("redis://{login}{address}")).build()).unwrap_err();
-        assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
-        assert!(error.to_string().contains(reason), "{error}");
+    // `trustAof` and another database make the longest handshake.
+    for (database, trusts_aof) in [(0, false), (1, true)] {
+        for (login, reason) in [("", "NOAUTH"), (":wrong@", "WRONGPASS")] {
+            let builder = client(format!("redis://{login}{address}/{database}")).trust_aof(trusts_aof);
+            let error = block_on(builder.build()).unwrap_err();
+            assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
+            assert!(error.to_string().contains(reason), "{error}");
+        }
     }
 }
 
