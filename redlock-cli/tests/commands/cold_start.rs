@@ -1,5 +1,6 @@
 //! The round trips, commands and bytes of the first lock and its release. Unless a test says
-//! otherwise, clients have a password, the documented permissions and `trustAof`.
+//! otherwise, clients have a password, the documented permissions and `trustAof`. The counts leave
+//! out the `PING` that precedes a password without TLS, just as they would a TLS handshake.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -61,6 +62,10 @@ impl Fixture {
         let shared = Arc::clone(&counter);
         network.observe(move |message| {
             let Counter { connections, of_lock, reads } = &mut *shared.lock().unwrap();
+            if message.command.name == "PING" {
+                return None;
+            }
+
             let (requests, replies) = connections.entry(message.connection).or_default();
             match (&message.reply, message.stage) {
                 (None, Stage::Received) => {

@@ -43,6 +43,7 @@ use futures::future::BoxFuture;
 
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
+use crate::backend::common::access::Greeting;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::task::Task;
 use crate::backend::common::tls_files::TlsProfile;
@@ -205,7 +206,10 @@ impl ZooKeeperNode {
         if let Some(files) = &config.access.tls {
             tls::check(files, &config.members)?;
         }
-        let dialer = Dialer::new(&config.access, TlsProfile::default(), &env)?;
+
+        // ZooKeeper replies even if this command is disabled.
+        let access = config.access.with_greeting(Greeting { request: b"ruok\n", tls_scheme: "zookeepers" });
+        let dialer = Dialer::new(&access, TlsProfile::default(), &env)?;
         let shared = Arc::new(ZooKeeperState::new(config, dialer, protections));
         let tasks = [
             Task::start(&*shared.env, keeper::keep(Arc::clone(&shared))),

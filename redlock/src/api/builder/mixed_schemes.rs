@@ -1,9 +1,8 @@
 //! Protects against a mistake in lists such as `rediss://A,B,C`, where B and C have no scheme and
 //! therefore mean Redis without TLS.
 //!
-//! Such a list is not rejected, because the mix may be intended. Instead, if any node has TLS, the
-//! client sends its password to a server without TLS only after that server has replied in plain
-//! text. This applies to every store.
+//! Such a list is not rejected, because the mix may be intended. Instead, the client warns of it,
+//! and suggests the scheme if a server does not reply.
 
 use super::{LocksBuilder, NodeConfig};
 use crate::api::preflight::Report;
@@ -64,25 +63,14 @@ impl LocksBuilder {
 }
 
 impl NodeConfig {
-    /// Records the scheme that the user may have meant for this node, so that it does not send a
-    /// plain-text password to a server that expects TLS.
+    /// Records the scheme that the user may have meant for this node, for the error if its server
+    /// does not reply. Only Redis needs that, because it is the store of an address without a scheme.
     pub(super) fn with_likely_scheme(mut self, scheme: Option<&'static str>) -> Self {
-        let own = self.scheme();
-        let own_tls = self.schemes().map(|(_, tls)| tls);
-        let Some(access) = self.access_mut() else { return self };
-
-        // An address without a scheme defaults to Redis, so the user may have meant any store.
-        if own == Some("redis") {
+        if self.scheme() == Some("redis")
+            && let Some(access) = self.access_mut()
+        {
             access.likely_scheme = scheme;
-            return self;
         }
-
-        // For other stores, the only possible mistake is missing TLS. The server must reply to a
-        // plain-text greeting before it gets the password.
-        let expects_tls = scheme.is_some_and(|scheme| scheme.ends_with('s'));
-        let must_greet = expects_tls && access.login.password.is_some();
-        access.greeting = if must_greet { own.and_then(greeting) } else { None };
-        access.likely_scheme = if access.greeting.is_some() { own_tls } else { None };
         self
     }
 
@@ -108,17 +96,5 @@ impl NodeConfig {
             Self::Redis(config) => config.db,
             _ => None,
         }
-    }
-}
-
-/// A request that a server with this plain-text scheme replies to without a login.
-fn greeting(scheme: &str) -> Option<&'static [u8]> {
-    match scheme {
-        "memcached" => Some(b"version\r\n"),
-        // The preface of HTTP/2, with an empty SETTINGS frame.
-        "etcd" => Some(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"),
-        // ZooKeeper replies even if this command is disabled.
-        "zookeeper" => Some(b"ruok\n"),
-        _ => None,
     }
 }

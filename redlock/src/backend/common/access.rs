@@ -28,12 +28,22 @@ pub(crate) struct Access {
     pub(crate) node_timeout: Option<Duration>,
     /// How often the host name of an open connection is resolved again.
     pub(crate) resolve_interval: Duration,
-    /// The URL scheme that the user probably meant for this node, judging by the other settings. If
-    /// set, the password is only sent after the server has replied in plain text.
+    /// How often the server is identified over a new connection, while it may have a lock of this
+    /// client. Only set for a client's only node.
+    pub(crate) identify_interval: Option<Duration>,
+    /// The URL scheme that the user probably meant for this Redis node, judging by the other nodes.
     pub(crate) likely_scheme: Option<&'static str>,
-    /// A request that checks whether the server replies in plain text. The dialer sends it on a
-    /// separate connection. Redis does not need one, because its connections begin with `PING`.
-    pub(crate) greeting: Option<&'static [u8]>,
+    /// Redis does not need a greeting, because it checks its own connection with `PING`.
+    pub(crate) greeting: Option<Greeting>,
+}
+
+/// Checks whether a server speaks plain text. The dialer sends it on a separate connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Greeting {
+    /// A request to which the server replies without a login.
+    pub(crate) request: &'static [u8],
+    /// The URL scheme to advise if there is no reply.
+    pub(crate) tls_scheme: &'static str,
 }
 
 impl Default for Access {
@@ -51,13 +61,20 @@ impl Default for Access {
 }
 
 impl Access {
+    pub(crate) fn with_greeting(&self, greeting: Greeting) -> Self {
+        Self { greeting: Some(greeting), ..self.clone() }
+    }
+
+    /// Whether a login sends a password without TLS.
+    pub(crate) fn has_plain_password(&self) -> bool {
+        self.tls.is_none() && self.login.password.is_some()
+    }
+
     /// Suggests `likely_scheme` in the error message. Use it when a server has not replied.
     pub(crate) fn advise_scheme(&self, mut failure: Failure) -> Failure {
         let Some(scheme) = self.likely_scheme else { return failure };
 
-        let advice = if self.greeting.is_some() {
-            format!("if this port has TLS, write {scheme}:// or set caFile (REDLOCK_CA_FILE)")
-        } else if is_ensemble(scheme) {
+        let advice = if is_ensemble(scheme) {
             format!(
                 "if this is a member of the ensemble, list all members in one URL, without spaces: \
                  {scheme}://A,B,C"

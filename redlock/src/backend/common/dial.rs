@@ -6,6 +6,7 @@ mod moves;
 mod names;
 #[cfg(any(feature = "redis", feature = "memcached"))]
 mod other_addresses;
+mod plain_text;
 mod secrets;
 mod stream;
 
@@ -18,7 +19,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::access::Access;
@@ -33,6 +33,7 @@ use crate::node::{Cause, Expiring, NodeErrorKind};
 use names::Names;
 #[cfg(any(feature = "redis", feature = "memcached"))]
 pub(crate) use other_addresses::shared_name;
+use plain_text::PlainAddresses;
 use secrets::{Rotation, SecretThreads};
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 
@@ -56,6 +57,7 @@ pub(crate) struct Dialer {
     /// Whether any attempt to connect has failed.
     has_failed: AtomicBool,
     names: Names,
+    pub(crate) plain_addresses: PlainAddresses,
     rotation: Mutex<Rotation>,
     threads: SecretThreads,
 }
@@ -78,6 +80,7 @@ impl Dialer {
             timeouts: AtomicUsize::new(0),
             has_failed: AtomicBool::new(false),
             names: Names::default(),
+            plain_addresses: PlainAddresses::default(),
             rotation: Mutex::default(),
             threads: SecretThreads::default(),
         }))
@@ -180,10 +183,8 @@ impl Dialer {
 
             // The port may expect TLS, so do not send a password until the server has replied in
             // plain text.
-            if let Some(greeting) = self.access.greeting {
-                let greeted =
-                    self.timed("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
-                greeted.map_err(|failure| self.access.advise_scheme(failure))?;
+            if let Some(greeting) = self.greeting_for(peer) {
+                self.greet(stream, peer, greeting).await?;
 
                 // `greet` has consumed the connection, so open a new one.
                 let (stream, _) = self.open_tcp(vec![peer]).await?;
@@ -267,28 +268,10 @@ impl Dialer {
 pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8]) -> bool {
     match opened {
         Ok(stream) => {
-            let _ = greet(stream, request).await;
+            let _ = plain_text::expect_reply(stream, request).await;
             true
         }
         Err(failure) => failure.cause.is_reaction(),
-    }
-}
-
-/// Sends `greeting`, and succeeds if the server replies in plain text. A TLS port closes the
-/// connection or sends an alert instead.
-async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
-    /// The first byte of a TLS record with an alert.
-    const TLS_ALERT: u8 = 0x15;
-
-    let mut stream = stream.boxed();
-    let written = stream.write_all(greeting).await;
-    let flushed = stream.flush().await;
-    let first_byte = stream.read_u8().await;
-
-    match written.and(flushed).and(first_byte) {
-        Ok(first) if first != TLS_ALERT => Ok(()),
-        _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")
-            .with_cause(Cause::SchemeInDoubt)),
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::url;
-use crate::backend::common::access::Access;
+use crate::backend::common::access::{Access, Greeting};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::{self, Endpoint, ListError, MAX_LISTED};
 use crate::backend::common::login::Login;
@@ -206,7 +206,10 @@ impl MemcachedConfig {
 
         // Disable TLS session resumption. A memcached that verifies client certificates does not
         // set a session id context, and so refuses resumed sessions.
-        Ok(Dialer::new(&self.access, TlsProfile { no_resumption: true, ..TlsProfile::default() }, env)?)
+        let profile = TlsProfile { no_resumption: true, ..TlsProfile::default() };
+
+        let greeting = Greeting { request: b"version\r\n", tls_scheme: "memcacheds" };
+        Ok(Dialer::new(&self.access.with_greeting(greeting), profile, env)?)
     }
 
     /// Whether the restart guard is in effect, so that the server keeps a marker.

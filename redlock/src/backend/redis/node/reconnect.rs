@@ -121,7 +121,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
 
     let mut slots = None;
     let handshake = async {
-        guard.verify_protocol(&state.dialer).await?;
+        guard.verify_protocol(&state.dialer, credentials.as_ref()).await?;
         let login = guard.log_in(&state.dialer, credentials.as_ref());
 
         // This query joins the first round trip.

@@ -14,7 +14,7 @@
 //! close the connection if the login has failed, and its reason could be lost.
 //!
 //! The first lock thus takes two round trips after the TCP and TLS handshakes, and less than 10 KB
-//! to each node.
+//! to each node. A password without TLS adds one, for the `PING` that precedes it.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

@@ -38,7 +38,7 @@ impl ConnectionGuard {
         Self { connection, _reader: Task::start(&*dialer.env, reader.run(on_clock)) }
     }
 
-    /// Opens an additional connection to a server that is known to be Redis, and logs in.
+    /// Opens an additional connection to the server of `config`, and logs in.
     pub(crate) fn open<'a>(
         dialer: &'a Dialer,
         config: &'a RedisConfig,
@@ -47,6 +47,7 @@ impl ConnectionGuard {
         Box::pin(async move {
             let (connection, reader) = connection::open(config, dialer).await?;
             let opened = Self::start(dialer, connection, reader, ignore_clock);
+            opened.verify_protocol(dialer, credentials).await?;
             opened.log_in(dialer, credentials).await?;
             Ok(opened)
         })
@@ -65,7 +66,7 @@ impl ConnectionGuard {
             let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
             let opened = Self::start(dialer, connection, reader, ignore_clock);
 
-            if let Err(failure) = opened.verify_protocol(dialer).await {
+            if let Err(failure) = opened.verify_protocol(dialer, credentials).await {
                 // If the server never replied, the URL may have the wrong scheme.
                 if opened.connection.replies() == 0 {
                     return Err(dialer.access.advise_scheme(failure));
@@ -78,13 +79,27 @@ impl ConnectionGuard {
         })
     }
 
-    /// If the URL's scheme is in doubt, checks that the server speaks Redis's protocol. Call this
-    /// before logging in, so that the password is not sent to a different kind of server.
-    pub(crate) async fn verify_protocol(&self, dialer: &Dialer) -> Result<(), Failure> {
-        match dialer.access.likely_scheme {
-            Some(_) => dialer.timed("the first command (PING)", self.ping()).await,
-            None => Ok(()),
+    /// Checks that the server speaks Redis's protocol in plain text, if it would otherwise get a
+    /// password without TLS, or if the URL's scheme is in doubt. Each address is checked once. Call
+    /// this before logging in.
+    pub(crate) async fn verify_protocol(
+        &self,
+        dialer: &Dialer,
+        credentials: Option<&Credentials>,
+    ) -> Result<(), Failure> {
+        #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
+        let Peer::Tcp(address) = self.connection.peer else { return Ok(()) };
+
+        let has_password = credentials.is_some_and(|credentials| !credentials.password.is_empty());
+        let exposes_password = has_password && dialer.access.tls.is_none();
+        let needs_reply = exposes_password || dialer.access.likely_scheme.is_some();
+        if !needs_reply || dialer.plain_addresses.contains(address) {
+            return Ok(());
         }
+
+        dialer.timed("the first command (PING)", self.ping()).await?;
+        dialer.plain_addresses.insert(address);
+        Ok(())
     }
 
     /// Sends AUTH at the first poll, so other commands can follow it in one pipeline.

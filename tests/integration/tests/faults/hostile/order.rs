@@ -181,6 +181,10 @@ fn fault_in_a_handshake_costs_one_attempt() {
         let logins = Arc::new(AtomicUsize::new(0));
         let counted_logins = Arc::clone(&logins);
         server.behave(move |request| {
+            if is(request, "PING") {
+                return Treatment::Pass;
+            }
+
             counted_logins.fetch_add(usize::from(is(request, "AUTH")), SeqCst);
             if requests.fetch_add(1, SeqCst) == position { fault.clone() } else { Treatment::Pass }
         });

@@ -81,11 +81,13 @@ fn a_timeout_names_the_slow_step() {
         let builder = || client(&format!("{scheme}://u:p@node.test"));
         // No step comes before the lookup, so its timeout can be short.
         let hasty = builder().connect_timeout(Duration::from_millis(300));
+        let first_request =
+            if scheme == "redis" { "the first command (PING)" } else { "the check for plain text" };
         for (builder, step) in [
             (hasty.env(Resolver::slow(Duration::from_secs(60), &[])), "the DNS lookup of node.test"),
             (builder().env(Resolver::new(&[&silent.address])), "the TCP connect"),
             (builder().env(Resolver::new(&[&frozen])).tls(files.trusting()), "the TLS handshake"),
-            (builder().env(Resolver::new(&[&frozen])), "the login"),
+            (builder().env(Resolver::new(&[&frozen])), first_request),
         ] {
             cases.push(async move {
                 let error = builder.build().await.unwrap_err().to_string();

@@ -93,6 +93,8 @@ impl Reader {
             End::Mismatch(_) => Failure::unmatched(not_redis),
             End::Malformed(why) => not_redis(why),
             End::Closed if self.connection.replies() == 0 => closed_early("no reply to any request"),
+            // The first reply may be to the `PING` that precedes the handshake.
+            End::Closed if self.connection.replies() == 1 => closed_early("after its first reply"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
             End::Broken(error) => of_io(&error, self.has_tls),
             End::LoginExpired => {
