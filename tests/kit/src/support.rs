@@ -21,7 +21,7 @@ pub use fleets::{
     steady_cluster, steady_sentinels,
 };
 pub use lateness::Lateness;
-pub use listeners::{balancer, fake_server};
+pub use listeners::{balancer, fake_server, router};
 pub use memory::{peak_resident, resident};
 pub use namespaces::in_time_namespace;
 pub(crate) use polling::paced;

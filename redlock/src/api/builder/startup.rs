@@ -88,6 +88,13 @@ impl LocksBuilder {
             config.refuse_damaged_location()?;
             self.refuse_missing_tls(&mut config)?;
 
+            // In a quorum, the other nodes still refuse a second holder after one proxy has switched.
+            if self.nodes.len() == 1
+                && let Some(access) = config.access_mut()
+            {
+                access.identify_within(settings.max_ttl.get(), &self.protections);
+            }
+
             let config = config.with_likely_scheme(scheme);
             let node = config.start(index, env, settings, self.protections, &mut ensembles);
             nodes.push(node.map_err(reclassify_shortage)?);

@@ -15,6 +15,9 @@ pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const MIN_RESOLVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Limits how long it takes to notice that a host name has moved, if `maxExpiration` is long.
 const MAX_RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
+/// Limits how long it takes to notice that an address leads to another server, if `maxExpiration`
+/// is long.
+const MAX_IDENTIFY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Login, TLS and timeouts of a node. `Debug` shows no password.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +57,7 @@ impl Default for Access {
             connect_timeout: DEFAULT_CONNECT_TIMEOUT,
             node_timeout: None,
             resolve_interval: MAX_RESOLVE_INTERVAL,
+            identify_interval: None,
             likely_scheme: None,
             greeting: None,
         }
@@ -100,5 +104,12 @@ impl Access {
     pub(crate) fn resolve_within(&mut self, max_ttl: Duration, protections: &Protections) {
         let interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);
         self.resolve_interval = if protections.moved_name() { interval } else { Duration::MAX };
+    }
+
+    /// Sets `identify_interval` so that we notice a switched proxy long before its new server leaves
+    /// quarantine. The interval is longer than that of lookups, because a login costs the server more.
+    pub(crate) fn identify_within(&mut self, max_ttl: Duration, protections: &Protections) {
+        let interval = (max_ttl / 6).clamp(MIN_RESOLVE_INTERVAL, MAX_IDENTIFY_INTERVAL);
+        self.identify_interval = protections.moved_name().then_some(interval);
     }
 }

@@ -44,13 +44,17 @@ const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_CHECKS: u32 = 20;
 
 /// Tracks the longest TTL among a node's recent requests, which determines how long its connection
-/// may stay silent.
+/// may stay silent, and whether its server may have a lock of this client.
 #[derive(Default)]
 pub(crate) struct Ttls {
     /// The longest TTL since the last check, in milliseconds.
     new: AtomicU64,
     /// The longest TTL from earlier checks, and when its lock expires unless it is renewed.
     known: Mutex<(Duration, Instant)>,
+    /// When the last of the locks from earlier checks expires, unless it is renewed.
+    last_end: Mutex<Instant>,
+    /// Notified at each check that finds a new TTL.
+    used: Notify,
     /// The length of the current silence in milliseconds, if only a long TTL keeps the connection
     /// open. Otherwise 0.
     excused_millis: AtomicU64,
@@ -98,17 +102,41 @@ impl Ttls {
         self.excused.notified().await;
     }
 
+    /// Completes when the server may have a lock of this client, because a recent request for one
+    /// has not expired yet.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) async fn until_in_use(&self, env: &dyn Env) {
+        loop {
+            let last_end = *lock(&self.last_end);
+            if env.now() < last_end {
+                return;
+            }
+            self.used.notified().await;
+        }
+    }
+
+    fn record_use(&self, end: Instant) {
+        let mut last_end = lock(&self.last_end);
+        *last_end = end.max(*last_end);
+        drop(last_end);
+
+        self.used.notify_one();
+    }
+
     /// Processes the TTLs noted since the last call, and returns the longest silence that the
     /// TTLs in use can excuse.
     fn tolerated_silence(&self, now: Instant) -> Duration {
-        let (ttl, ends) = &mut *lock(&self.known);
         let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));
 
         // A longer TTL excuses no more, and each renewal notes it again. Without this limit, a key
         // of days would be remembered for days after its release.
         let new = new.min(MAX_SILENCE * TTL_DIVISOR);
+        if !new.is_zero() {
+            self.record_use(now.saturating_add(new));
+        }
 
         // A shorter TTL only replaces a longer one after the lock with the longer TTL has expired.
+        let (ttl, ends) = &mut *lock(&self.known);
         if new >= *ttl || now > *ends {
             *ttl = new;
             *ends = now.saturating_add(new);

@@ -132,12 +132,41 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
     shard.state.set(ConnectionState::Connected(Arc::new(session)));
     let _up = shard.telemetry.up();
 
-    // The connection is used until it fails, or until its host name leads to another server.
+    // The connection is used until it fails, or until its host name or its address leads to another server.
     let is_same = |addresses| is_same_server(shard, addresses, &own);
     let moved = Box::pin(shard.dialer.until_moved(&shard.server, vec![attempt.peer], is_same));
-    let failed = std::pin::pin!(watch_over(shard, connection));
-    let (failure, _) = select(failed, moved).await.factor_first();
-    End::Failed(failure)
+    End::Failed(tokio::select! {
+        biased;
+        failure = watch_over(shard, connection) => failure,
+        failure = moved => failure,
+        failure = Box::pin(until_switched(shard, connection, &own)) => failure,
+    })
+}
+
+/// Completes when new connections reach a different server than the open one.
+async fn until_switched(shard: &Shard, connection: &Connection, own: &ServerId) -> Failure {
+    // Without the restart guard, the server may be one of several proxies in front of one cache.
+    if !shard.config.is_guarded() {
+        return std::future::pending().await;
+    }
+
+    shard.dialer.until_switched(&shard.ttls, || reaches_other_server(shard, connection, own)).await
+}
+
+async fn reaches_other_server(
+    shard: &Shard,
+    connection: &Connection,
+    own: &ServerId,
+) -> Result<bool, Failure> {
+    let addresses = shard.dialer.resolve(&shard.server).await?;
+    let Some(found) = identify(shard, addresses).await? else { return Ok(false) };
+    if found == *own {
+        return Ok(false);
+    }
+
+    // A flush gives the same server a new id, which the open connection then shows too.
+    let current = read_identity(shard, connection).await?;
+    Ok(current.is_some_and(|current| current != found))
 }
 
 /// Whether the addresses lead to this process. Two containers can have the same pid and start time,

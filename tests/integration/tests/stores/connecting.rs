@@ -4,6 +4,8 @@ mod builder;
 mod dead_ends;
 mod dns_outage;
 mod moves;
+mod passwords;
+mod proxies;
 mod resumption;
 mod rotation;
 mod same_server;

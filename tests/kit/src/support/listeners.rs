@@ -22,9 +22,13 @@ pub fn fake_server(serve: impl FnOnce(TcpStream) + Clone + Send + 'static) -> So
 /// process exits.
 pub fn balancer(servers: Vec<String>) -> SocketAddr {
     let connections = Arc::new(AtomicUsize::new(0));
+    router(move || servers[connections.fetch_add(1, Ordering::SeqCst) % servers.len()].clone())
+}
+
+/// A proxy that asks `choose` for the server of each new connection. Runs until the process exits.
+pub fn router(choose: impl FnOnce() -> String + Clone + Send + 'static) -> SocketAddr {
     fake_server(move |client| {
-        let turn = connections.fetch_add(1, Ordering::SeqCst) % servers.len();
-        let Ok(server) = TcpStream::connect(&servers[turn]) else { return };
+        let Ok(server) = TcpStream::connect(choose()) else { return };
 
         thread::scope(|scope| {
             scope.spawn(|| forward(&client, &server));

@@ -209,6 +209,26 @@ async fn is_current_server(
     Ok(state.connectivity.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
+/// Completes when new connections reach a different master than the open one.
+async fn until_switched(state: &NodeState) -> Failure {
+    // Without the restart guard, the server may be a service with several proxies that each have
+    // their own id. The master that sentinels name is compared with their description of it.
+    if !state.config.restart_guard || state.config.topology != Topology::Fixed {
+        return pending().await;
+    }
+
+    state.dialer.until_switched(&state.ttls, || boxed(reaches_other_master(state))).await
+}
+
+async fn reaches_other_master(state: &NodeState) -> Result<bool, Failure> {
+    let credentials = login::credentials(&state.dialer, &state.config).await?;
+    let guard = ConnectionGuard::open(&state.dialer, &state.config, credentials.as_ref()).await?;
+    let master = state.dialer.timed("INFO", read_server(&guard.connection)).await?;
+
+    // Compare only the process, because a backup changes the replication id.
+    Ok(state.connectivity.now().session().is_some_and(|session| session.server.run_id != master.run_id))
+}
+
 /// Whether a new connection to the server of `config` gets a reply or is refused.
 async fn reacts_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
     const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
@@ -278,6 +298,7 @@ async fn until_unusable(
         why = silent => why,
         why = sentinel::watch(state, config) => why,
         why = boxed(until_moved(state, config, connection)) => why,
+        why = boxed(until_switched(state)) => why,
         never = aof::keep_signed(state) => never,
         never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => never,
     }

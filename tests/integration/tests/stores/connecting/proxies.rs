@@ -1,0 +1,137 @@
+//! A proxy leads new connections to another server, and keeps the old ones open.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use redlock::testing::servers::MemcachedServer;
+use redlock_testkit::support::router;
+
+use super::dead_ends::closed_port;
+use super::*;
+
+/// How often a holder identifies its server, with `SHORT_TTL` as its `maxExpiration`.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+struct Proxy {
+    address: String,
+    target: Arc<Mutex<String>>,
+    connections: Arc<AtomicUsize>,
+}
+
+impl Proxy {
+    fn before(server: String) -> Self {
+        let target = Arc::new(Mutex::new(server));
+        let connections = Arc::new(AtomicUsize::new(0));
+
+        let shared = (Arc::clone(&target), Arc::clone(&connections));
+        let address = router(move || {
+            let (target, connections) = shared;
+            connections.fetch_add(1, SeqCst);
+            target.lock().unwrap().clone()
+        });
+        Self { address: address.to_string(), target, connections }
+    }
+
+    fn switch_to(&self, server: String) {
+        *self.target.lock().unwrap() = server;
+    }
+
+    fn client(&self, scheme: &str) -> LocksBuilder {
+        let url = format!("{scheme}://{}", self.address);
+        client(&url).restart_guard(true).ttl(SHORT_TTL).max_ttl(SHORT_TTL)
+    }
+
+    /// Waits until a check that began after this call has ended.
+    fn await_check(&self) {
+        let before = self.connections.load(SeqCst);
+        eventually("the server is identified again", || self.connections.load(SeqCst) >= before + 2);
+    }
+}
+
+fn holder(builder: LocksBuilder) -> (Locks, LockGuard) {
+    let locks = block_on(builder.init()).unwrap();
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+    (locks, guard)
+}
+
+fn assert_holder_follows(scheme: &str, old: String, new: String) {
+    let proxy = Proxy::before(old);
+    let (locks, guard) = holder(proxy.client(scheme));
+    let node = &locks.nodes()[0];
+    let before = node.incarnation();
+
+    proxy.switch_to(new);
+    let rival = block_on(proxy.client(scheme).start_without_quorum().build()).unwrap();
+    eventually("the holder has left the old server", || node.incarnation() != before);
+
+    // The holder has either restored its lock on the new server, or lost it.
+    let second = block_on(rival.lock("job").wait_at_most(SHORT_TTL + 2 * INTERVAL).acquire());
+    assert!(second.is_err() || !guard.is_valid());
+}
+
+#[test]
+#[ignore = "second tier: waits for a quarantine"]
+fn redis_holder_follows_a_switched_proxy() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
+    assert_holder_follows("redis", old.address(), new.address());
+}
+
+#[test]
+#[ignore = "second tier: waits for a quarantine"]
+fn memcached_holder_follows_a_switched_proxy() {
+    let [old, new] = [(); 2].map(|()| MemcachedServer::start().unwrap());
+    assert_holder_follows("memcached", old.address(), new.address());
+}
+
+#[test]
+#[ignore = "second tier: waits for ten checks"]
+fn holder_keeps_its_connection_unless_another_master_replies() {
+    let server = RedisServer::options().arg("--repl-diskless-sync-delay", "0").start().unwrap();
+    let proxy = Proxy::before(server.address());
+    set_password(&server, "secret");
+    let (_locks, guard) = holder(proxy.client("redis").login("locker", "secret"));
+
+    // The first replica changes the master's replication id.
+    let replica = server.start_replica().unwrap();
+    proxy.await_check();
+
+    // From here on, the client could not reconnect.
+    set_password(&server, "changed");
+    proxy.await_check();
+
+    set_password(&replica, "secret");
+    let closed = closed_port();
+    for target in [replica.address(), closed.local_addr().unwrap().to_string()] {
+        proxy.switch_to(target);
+        proxy.await_check();
+    }
+
+    proxy.switch_to(server.address());
+    server.command(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
+    proxy.await_check();
+
+    assert_renews(&guard);
+}
+
+#[test]
+fn redis_holder_takes_its_lock_to_the_new_server() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let proxy = Proxy::before(old.address());
+    let (_locks, guard) = holder(proxy.client("redis"));
+
+    proxy.switch_to(new.address());
+    eventually("the lock is on the new server", || new.lock_keys().unwrap() == ["redlock:job"]);
+    assert!(guard.is_valid());
+}
+
+#[test]
+fn idle_client_opens_no_connection() {
+    let server = RedisServer::start().unwrap();
+    let [idle, busy] = [(); 2].map(|()| Proxy::before(server.address()));
+    let _idle = block_on(idle.client("redis").init()).unwrap();
+    let before = idle.connections.load(SeqCst);
+
+    let _holder = holder(busy.client("redis"));
+    busy.await_check();
+    assert_eq!(idle.connections.load(SeqCst), before);
+}
