@@ -87,6 +87,8 @@ struct Inner {
     unsent: Unsent,
     /// The replies to the last extension, if it has failed.
     failed_renewal: Option<Vec<NodeReport>>,
+    /// Whether the latest successful renewal took longer than the node timeout.
+    was_slow: bool,
     /// Whether the failed renewal was logged, in which case the recovery is logged too.
     has_warned: bool,
     /// Set while the scheduler only waits for the expiry, because it has found that renewals have

@@ -142,6 +142,7 @@ impl Inner {
             info,
             unsent: Unsent::default(),
             failed_renewal: None,
+            was_slow: false,
             has_warned: false,
             parked: None,
             reader: None,

@@ -116,7 +116,8 @@ impl Lease {
         let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {
             Conclusion::Held { valid_until, .. } => {
-                self.record_success();
+                let took = self.now().saturating_since(started);
+                self.record_success(kind == RequestKind::Renewal && took > self.node_timeout);
                 Ok(valid_until)
             }
             Conclusion::Lost(reason) => {
@@ -178,11 +179,12 @@ impl Lease {
     }
 
     /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be
-    /// slow, for example under load from other clients. Some stores need several round trips for
-    /// one request, so one retry pause is added for each round trip.
+    /// slow, for example under load from other clients. It stays so while they are, or every other
+    /// round would be wasted. Some stores need several round trips for one request, so one retry
+    /// pause is added for each round trip.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
-        if inner.failed_renewal.is_none() {
+        if inner.failed_renewal.is_none() && !inner.was_slow {
             return self.node_timeout;
         }
         let pause = retry_pause(inner.machine.ttl().get());
@@ -202,9 +204,10 @@ impl Lease {
     }
 
     /// Clears an earlier failure, and wakes the tasks that watch the validity.
-    fn record_success(self: &Arc<Self>) {
+    fn record_success(self: &Arc<Self>, was_slow: bool) {
         let has_warned = self.handle_with(Event::Renewed, |inner, _| {
             inner.failed_renewal = None;
+            inner.was_slow = was_slow;
             std::mem::take(&mut inner.has_warned)
         });
 

@@ -238,3 +238,20 @@ fn node_that_never_had_the_key_confirms_no_release() {
     drop(guard);
     assert_eq!(world.sim.block_on(client.locks.shutdown(SECOND)).unsettled, 1);
 }
+
+#[test]
+fn slow_nodes_fail_only_the_first_renewal() {
+    let world = World::new(1);
+    let client = world.client();
+    let guard = world.acquire(&client, "a", 10 * SECOND);
+    client.meets_for(Op::Extend, &Fault::delay(Duration::ZERO, SECOND));
+
+    let state = world.within(5 * SECOND, guard.state_changed_from(LockState::Held));
+    assert!(matches!(state, LockState::Suspect { .. }), "{state:?}");
+    world.sim.advance(3 * SECOND);
+
+    for _ in 0..600 {
+        assert_eq!(guard.state(), LockState::Held);
+        world.sim.advance(100 * MS);
+    }
+}
