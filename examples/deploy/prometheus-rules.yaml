@@ -161,7 +161,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The clock of {{ $labels.instance }} moved against those of a quorum, or the machine stood still"
-          description: "Every lock was given up. What was done under locks at that time may have overlapped."
+          description: "New locks wait for maxExpiration. If a lock was lost, what was done under it may have overlapped."
       - alert: RedlockNodeUnsafe
         expr: max by (job, node) (redlock_node_unsafe) > 0
         labels: {severity: page}

@@ -127,8 +127,8 @@ protections! {
     /// A vote with a fencing token counts only if the clock of its node differs from the others by
     /// at most one longest TTL.
     near_clocks,
-    /// If the clocks of a quorum jump together, this machine's clock is considered wrong, and all
-    /// its locks are lost.
+    /// If the clocks of a quorum jump forward together, the jump is taken off the validity of all
+    /// locks, and new ones wait.
     own_clock,
     /// A `Locks` cannot be built on nodes that can lose locks.
     preflight,

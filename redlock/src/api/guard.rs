@@ -84,7 +84,8 @@ impl Held {
     }
 
     /// The time until which the holder may act. Each renewal moves this time forward. It is read
-    /// from a local clock that includes suspend time, and has no meaning on another machine.
+    /// from a local clock that includes suspend time, and has no meaning on another machine. It
+    /// moves back only if the clocks of a quorum of nodes jump forward.
     ///
     /// After a loss or a release it no longer changes, so check [`Held::is_valid`] too. In a forked
     /// child it is in the past.

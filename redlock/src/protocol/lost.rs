@@ -14,7 +14,7 @@ pub enum LostReason {
     /// Too many nodes have lost the lock's key for a quorum to remain.
     #[error("so many nodes have lost its key that no quorum is left")]
     Missing,
-    /// The clocks of a quorum of nodes have moved relative to ours by more than the allowed drift.
+    /// The clocks of a quorum of nodes have moved ahead of ours by more than the lock had left.
     /// Either our clock stood still, as in a paused virtual machine, or theirs were set. The lock
     /// may therefore have expired on the nodes although it was still valid by our clock.
     #[error("the clocks of a quorum of nodes have jumped or drifted relative to this machine's")]

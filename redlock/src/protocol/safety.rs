@@ -89,7 +89,9 @@
 //! | Without a majority of sentinels, a master counts only if each other named one is the same server, replaced or gone | `Choice::of`, `Claim::replaces`, `Claim::is_gone` | `one_store` | `independent_masters_need_a_majority` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
-//! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
+//! | If a quorum of clocks moves forward, their gain is taken off every validity, and new locks wait | `Clocks::gain`, `LeaseMachine::shorten`, `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
+//! | A clock whose move was handled renews locks, but grants no new ones yet | `validation::validate_clock` | | `handled_jump_stops_only_new_locks_if_the_clock_agrees` |
+//! | After a slight setback, new locks wait until the clock has caught up | `Clocks::forget` | | `only_a_slight_setback_is_waited_out` |
 //! | A node whose clock is far from the others cannot issue fencing tokens | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
 //! | A node whose clock is far ahead stays in quarantine, and its time raises no floor | `RestartGuard::is_far_ahead`, `restart::without_times` | | `clock_that_is_far_ahead_raises_no_floor_and_ends_no_quarantine` |
 //! | **coarse_clock** | | | |
@@ -137,7 +139,7 @@
 //! | `api/lock/request.rs` | No TTL or hold time exceeds `maxExpiration`, so no validity does. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs`, `engine/hold/pending_release.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs`, `engine/hold/pending_release.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
 //! | `api/cancel.rs`, `api/election/runner.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `api/step.rs`, `api/stop.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token | | |

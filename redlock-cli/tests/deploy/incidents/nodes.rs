@@ -160,7 +160,7 @@ pub(super) fn all_clocks_jump(prometheus: &mut Prometheus) {
 
     // The client must not read the clocks between two steps.
     fleet.iter().for_each(|server| server.pause().unwrap());
-    fleet.iter().for_each(|server| server.step_clock(ClockStep::Back(3_600 * SECOND)).unwrap());
+    fleet.iter().for_each(|server| server.step_clock(ClockStep::Forward(3_600 * SECOND)).unwrap());
     fleet.iter().for_each(|server| server.resume().unwrap());
     prometheus.wait_for("own_clock_jumps_total", 1);
     prometheus.wait_for("losses_total", 1);

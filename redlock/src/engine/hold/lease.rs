@@ -297,6 +297,12 @@ impl Lease {
         }
     }
 
+    /// Takes `lost_time` off the validity, and has the tasks that watch it set their timers again.
+    pub(super) fn shorten(self: &Arc<Self>, lost_time: Duration) {
+        self.handle(Event::Shorten(lost_time));
+        self.changed.notify_waiters();
+    }
+
     /// If the client has given up all its leases since this lease's first request, returns why.
     pub(crate) fn voided(&self) -> Option<LostReason> {
         self.driver.restart_guard.as_ref()?.loss_since(self.total_losses)

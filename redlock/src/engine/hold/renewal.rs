@@ -216,6 +216,14 @@ impl Renewal {
         }
     }
 
+    /// Takes `lost_time` off the validity of every lease, and makes every renewal due.
+    pub(crate) fn shorten_all(&self, lost_time: Duration, now: Instant) {
+        for lease in self.leases() {
+            lease.shorten(lost_time);
+        }
+        self.hasten(now);
+    }
+
     /// Copies the list of leases, because the schedule must be unlocked before one of them is
     /// locked.
     fn leases(&self) -> Vec<Arc<Lease>> {

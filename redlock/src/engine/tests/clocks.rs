@@ -1,7 +1,7 @@
 use futures::FutureExt;
 
 use super::fixture::*;
-use crate::{LockState, LostReason, Occupancy};
+use crate::{LostReason, Occupancy};
 
 const JUMP_MICROS: i64 = 5_000_000;
 
@@ -68,9 +68,11 @@ fn jump_is_remembered_until_its_quarantine_is_stored() {
 }
 
 #[test]
-fn wrong_own_clock_ends_leases_and_pending_acquisitions() {
+fn wrong_own_clock_shortens_leases_and_ends_pending_acquisitions() {
     let fleet = Fleet::new(3);
     let guard = fleet.acquire();
+    let valid_until = guard.valid_until();
+    fleet.fail(0..3, Call::Extend);
     fleet.delay(0..3, Call::Acquire, MOMENT);
 
     let pending = fleet.interrupt(fleet.locks.lock("other").retries(0).acquire(), || {
@@ -81,7 +83,8 @@ fn wrong_own_clock_ends_leases_and_pending_acquisitions() {
     });
 
     assert_fails(&pending, "its clock has recently jumped relative to this machine's");
-    assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved));
+    assert!(guard.is_valid());
+    assert!(guard.valid_until() < valid_until.saturating_sub(5 * SECOND));
     assert_eq!(fleet.monitor().restart_guard.loss_since(0), Some(LostReason::ClockMoved));
 }
 

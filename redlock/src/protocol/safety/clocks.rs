@@ -9,8 +9,17 @@
 //! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow
 //! reply would quarantine a healthy node. If we cannot tell which clock moved (for example, with
 //! only two nodes), the move is forgotten after the longest TTL, so that the node can vote again.
-//! If the client's own clock seems to be the wrong one, it distrusts every node's clock for the
-//! longest TTL. It cannot tell that case from one in which all nodes were set forward together.
+//!
+//! # When a quorum moves together
+//! The client cannot tell whether the nodes were set forward, or its own clock stood still. In both
+//! cases keys expire early by its clock, but by no more than the [gain](Clocks::gain). So it takes
+//! the gain off every validity, and renews. Other holders may not have noticed, so it takes no new
+//! lock for the longest TTL.
+//!
+//! A clock that is set back only prolongs keys and quarantines, so no validity changes. Its fencing
+//! counters may now be ahead of it. After a slight setback, new locks wait until the clock has
+//! caught up. A larger one may be a server that was restored from a snapshot of its memory, so new
+//! locks wait for the longest TTL.
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +34,10 @@ use crate::protocol::{DriftFactor, Quorum};
 /// Readings that are close in time are merged into one [`Slot`]. A window (the longest TTL plus its
 /// drift allowance) is divided into this many slots.
 const SLOTS_PER_WINDOW: u32 = 16;
+
+/// The largest setback that is waited out. It covers a leap second, and is shorter than it takes
+/// to restore a machine from a snapshot.
+const MAX_SLIGHT_SETBACK: Duration = Duration::from_secs(2);
 
 /// Watches the clocks of all nodes.
 #[derive(Debug, Clone)]
@@ -90,6 +103,10 @@ struct Watch {
     /// The reading before the latest one.
     previous: Option<Slot>,
     moved: Option<Moved>,
+    /// An upper bound on all forward jumps that were not handled yet.
+    gain: Duration,
+    /// Whether the clock has been trusted, and has since had no jump but slight setbacks.
+    was_trusted: bool,
     /// The result of [`Watch::may_have_jumped`] for the latest reading.
     is_suspect: bool,
     /// Set after this clock or ours has jumped. Until this time, agreeing with the other clocks is
@@ -122,6 +139,9 @@ pub(crate) struct Moved {
     good_until: Instant,
     /// The offset before the move, in microseconds.
     pub(crate) before: i64,
+    /// If a trusted clock was only set back slightly, the time by which it has overtaken every
+    /// time that it showed before.
+    pub(crate) caught_up_at: Option<Instant>,
 }
 
 /// Whether the clock of a node can be trusted.
@@ -135,7 +155,7 @@ pub(crate) enum Trust {
     /// distance from their median in microseconds, or `None` if too few clocks are known.
     Unwatched(Option<i64>),
     /// The clock agrees with the others, but is not trusted yet, because it or our own clock has
-    /// recently moved. Contains its distance from the median in microseconds.
+    /// recently moved. It may renew locks. Contains its distance from the median in microseconds.
     Settling(i64),
 }
 
@@ -150,8 +170,8 @@ pub(crate) enum ClockFault {
     /// wrong. All locks held at the time have now expired, so monitoring of these nodes starts
     /// over.
     Past(Vec<(usize, Moved)>),
-    /// Our own clock is wrong, because the clocks of a quorum of nodes appear to have moved in the
-    /// same direction.
+    /// Our own clock may be wrong, because the clocks of a quorum of nodes appear to have moved in
+    /// the same direction.
     Own,
     /// The clocks of these nodes.
     Nodes(Vec<(usize, Moved)>),
@@ -187,6 +207,10 @@ impl Clocks {
 
         watch.observe(Slot { from: sent, to: taken, min_offset, max_offset }, &self.budget);
         self.median.set(None);
+
+        if !watch.was_trusted {
+            self.watches[node].was_trusted = self.trust(node, taken) == Trust::Trusted;
+        }
     }
 
     /// Whether votes of this node may count.
@@ -339,6 +363,11 @@ impl Clocks {
             self.watches.iter().enumerate().filter_map(|(node, watch)| Some((node, watch.moved?))).collect();
         let Some(noticed_at) = moves.iter().map(|(_, moved)| moved.at).min() else { return ClockFault::None };
 
+        // Slight setbacks are only waited out, so it does not matter whose clock has moved.
+        if moves.iter().all(|(_, moved)| moved.caught_up_at.is_some()) {
+            return ClockFault::Nodes(moves);
+        }
+
         // If our own clock is wrong, all others seem to have moved in the same direction.
         let forward = moves.iter().filter(|(_, moved)| moved.by > 0).count();
         let backward = moves.len() - forward;
@@ -363,8 +392,14 @@ impl Clocks {
         ClockFault::Past(moves)
     }
 
+    /// The most by which the moves that were not handled yet have shortened any key.
+    pub(crate) fn gain(&self) -> Duration {
+        self.watches.iter().map(|watch| watch.gain).max().unwrap_or_default()
+    }
+
     /// Marks a moved clock as handled. Until every lock that was held at `then` has ended, agreeing
-    /// with the other clocks is not enough for it to be trusted.
+    /// with the other clocks is not enough for it to be trusted. After a slight setback, that lasts
+    /// only until the clock has caught up.
     pub(crate) fn forget(&mut self, node: usize, then: Instant) {
         self.median.set(None);
         let Some(watch) = self.watches.get_mut(node) else { return };
@@ -375,11 +410,12 @@ impl Clocks {
             *watch = Watch::default();
         }
 
-        watch.moved = None;
-        watch.agreement_counts_from = Some(then.saturating_add(self.window));
+        let caught_up_at = watch.moved.take().and_then(|moved| moved.caught_up_at);
+        watch.agreement_counts_from = Some(caught_up_at.unwrap_or(then.saturating_add(self.window)));
+        watch.gain = Duration::ZERO;
     }
 
-    /// Calls [`forget`](Self::forget) for all clocks, because our own was wrong.
+    /// Calls [`forget`](Self::forget) for all clocks, because our own may be wrong.
     pub(crate) fn forget_all(&mut self, then: Instant) {
         for node in 0..self.watches.len() {
             self.forget(node, then);
@@ -405,8 +441,11 @@ impl Watch {
             // If the previous reading is older than the window, the jump may predate all current
             // locks, so do not record it as a move.
             let is_recent = new.to.saturating_since(good_until) <= budget.window;
-            if is_recent && self.moved.is_none() {
-                self.moved = Some(Moved { by, at: new.to, good_until, before });
+            if is_recent {
+                let moved = Moved { by, at: new.to, good_until, before, caught_up_at: None };
+                self.record_move(moved, &new, budget);
+            } else {
+                self.was_trusted = false;
             }
 
             // Discard the earlier readings, or every new reading would report the same jump again.
@@ -416,6 +455,36 @@ impl Watch {
 
         self.store(new, budget.window);
         self.is_suspect = self.may_have_jumped(budget);
+    }
+
+    /// Records the jump that the reading `new` has shown. The earlier readings must still be stored.
+    fn record_move(&mut self, moved: Moved, new: &Slot, budget: &Budget) {
+        let size = self.largest_change(moved.by, new, budget);
+        if moved.by > 0 {
+            self.gain = self.gain.saturating_add(size);
+        }
+
+        // Setbacks add up until the clock has caught up with them.
+        let pending = self.moved.and_then(|earlier| earlier.caught_up_at).or(self.agreement_counts_from);
+        let caught_up_at = pending.unwrap_or_default().max(new.to).saturating_add(size);
+        let limit = MAX_SLIGHT_SETBACK.min(budget.window / 2);
+        let is_slight_setback = moved.by < 0 && caught_up_at.saturating_since(new.to) <= limit;
+        self.was_trusted &= is_slight_setback;
+
+        // Keep the first move, unless that would hide one that has expired keys.
+        let kept = self.moved.filter(|earlier| earlier.by > 0 || moved.by < 0).unwrap_or(moved);
+        self.moved = Some(Moved { caught_up_at: self.was_trusted.then_some(caught_up_at), ..kept });
+    }
+
+    /// An upper bound on how far the offset has changed in the direction of `by`, since any time
+    /// within the window.
+    fn largest_change(&self, by: i64, new: &Slot, budget: &Budget) -> Duration {
+        // Take the far bounds of both readings, which is the opposite of a certain lead.
+        let shortfall = |old: &Slot| if by > 0 { old.lead_over(new) } else { new.lead_over(old) };
+        let change = self.earlier().map(shortfall).min().unwrap_or_default().unsigned_abs();
+
+        // A slot hides the changes between its readings that were too small to count as moves.
+        Duration::from_micros(change.saturating_add(budget.min_change.unsigned_abs()))
     }
 
     /// Merges a reading into the newest slot or begins another one, and drops the slots that are

@@ -176,7 +176,9 @@ impl LeaseMachine {
         let was_given_up = self.given_up().is_some();
 
         let outcome = self.apply(event, now);
-        self.assert_invariants(old_state, old_token, old_valid_until);
+        if !matches!(event, Event::Shorten(_)) {
+            self.assert_invariants(old_state, old_token, old_valid_until);
+        }
 
         let change = self.change_since(old_state, old_held_since, was_given_up);
         let begins_release = !was_closing && self.session.is_closing();
@@ -255,6 +257,7 @@ impl LeaseMachine {
             Event::RenewalFailed => self.is_in_outage = true,
             Event::Tick => self.expire(now),
             Event::Lose(reason) => self.lose(reason, now),
+            Event::Shorten(lost_time) => self.shorten(lost_time, now),
             Event::Deliver => return self.deliver(now),
             Event::RestartTimes => return self.restart_times(now),
             Event::Stall => self.renewal = Renewal::Stalled,
@@ -297,6 +300,18 @@ impl LeaseMachine {
     fn expire(&mut self, now: Instant) {
         if now >= self.lost_at() {
             self.lose(self.expiry_reason(now), now);
+        }
+    }
+
+    /// Takes `lost_time` off the validity, or ends the lease if nothing would be left.
+    fn shorten(&mut self, lost_time: Duration, now: Instant) {
+        self.expire(now);
+        if now.saturating_add(lost_time) >= self.lost_at() {
+            self.lose(LostReason::ClockMoved, now);
+        }
+
+        if self.is_open() {
+            self.session.shorten(lost_time);
         }
     }
 

@@ -329,6 +329,15 @@ impl LockSession {
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
 
+    /// Takes `lost_time` off the validity, and off the one that each open round asks for. Nodes may
+    /// have granted such a round before their clocks jumped.
+    pub(super) fn shorten(&mut self, lost_time: Duration) {
+        self.valid_until = self.valid_until.saturating_sub(lost_time);
+        for round in &mut self.rounds {
+            round.valid_until = round.valid_until.saturating_sub(lost_time);
+        }
+    }
+
     /// Drops a round that nobody is waiting for. The node accounts keep tracking its requests.
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);

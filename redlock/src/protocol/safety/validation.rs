@@ -324,7 +324,10 @@ fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
     if let Trust::Unwatched(distance) = grant.clock {
         return Err(Rejection::ClockUnwatched(distance));
     }
-    if let Trust::Settling(_) = grant.clock {
+
+    // A jump that has been handled can have expired another holder's key, but that cannot matter
+    // while our own lock is valid.
+    if matches!(grant.clock, Trust::Settling(_)) && !grant.is_extension {
         return Err(Rejection::ClockSettling);
     }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock::Instant;
-use redlock::node::{Incarnation, Mark, MarkRequest, Node};
+use redlock::node::{Incarnation, Mark, MarkRequest, MemoryStatus, Node};
 
 use super::event::Event;
+use super::invariants::NOTICE_TIME;
 use super::network::Cut;
 use super::operators::Procedure;
 use super::sets::{Change, List};
@@ -50,6 +51,8 @@ pub(crate) enum Trouble {
     SlewWrongClock,
     /// A quorum of clocks is set at once.
     SetMost,
+    /// All clocks are set ahead or back at once. Some steps ahead expire all locks.
+    StepTogether,
     /// A client is killed permanently, once in a run. A holder is preferred.
     Crash,
 }
@@ -129,6 +132,7 @@ impl World {
                 // Pause, so that a later step of a minority does not look like part of this one.
                 self.sim.sleep(Duration::from_millis(1_500)).await;
             }
+            Trouble::StepTogether => self.step_together(dials).await,
             Trouble::Crash => self.crash(client),
         }
     }
@@ -273,6 +277,21 @@ impl World {
         self.sim.sleep(until.saturating_since(self.sim.now())).await;
         self.sim.sleep(self.setting.longest_ttl + Duration::from_millis(100)).await;
         self.ledger.tell(&Event::Stood { client, until });
+    }
+
+    async fn step_together(&self, dials: &mut Dials) {
+        // A client that starts after a step forward cannot know that it has shortened a quarantine.
+        let is_admitted = |status| matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some());
+        let may_step_ahead = self.nodes.iter().all(|node| is_admitted(node.node.memory_status()));
+        let scale = if may_step_ahead { self.dice().one_of(&[4, 1, -1]) } else { -1 };
+        let micros = 1_000 * (50 + self.below(350) as i64) * scale;
+        if micros > 0 {
+            self.ledger.now().scene.stepped_ahead = Some(self.sim.now());
+        }
+        (0..self.nodes.len()).for_each(|node| self.turn(dials, node, micros));
+
+        // A step that is undone between two readings cannot be seen.
+        self.sim.sleep(2 * NOTICE_TIME).await;
     }
 
     /// Sets a clock ahead, but only away from the others. A new client would trust a clock that

@@ -8,6 +8,7 @@
 //! | long steps, bounded validity | No rival starts during a long step's stated time, unless its holder has stopped renewing and a node has lost the key since. No validity exceeds `max_ttl` |
 //! | true cancellation | Only a loss cancels a step that keeps to its time. Other work is cancelled only at its margin, or after a grace that follows its last step |
 //! | stop margin, margin kept | No step begins within the stop margin, and other work is dropped there unless it has a clean-up. A hold that ends within the margin is not released before its validity ends |
+//! | clock steps, standstill | Clocks that are all set back excuse nothing. If they are all set ahead, two holders need one that has not noticed it, and one that has not watched. A suspended holder keeps no lock that a rival has had |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
 //! | rival noticed, true rival | On one node without a quarantine, a writer is never renewed after a rival has had its lock. No lock is superseded without a rival |
@@ -49,6 +50,7 @@
 //! and a switch of fleets adds `max_ttl`. A saturated node is not healthy either; `load.rs` has the
 //! promises that still hold there.
 
+mod clocks;
 mod effects;
 mod fleets;
 mod free_locks;
@@ -72,6 +74,7 @@ mod work;
 
 use super::event::Event;
 use super::scene::Scene;
+pub(crate) use clocks::NOTICE_TIME;
 
 /// `Err` says what is wrong.
 type Verdict = Result<(), String>;
@@ -105,7 +108,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("heard", holds::heard()),
         ("rival noticed", rivals::noticed()),
         ("true rival", rivals::true_rival()),
-        ("standstill", Box::new(holds::standstill)),
+        ("standstill", clocks::standstill()),
+        ("clock steps", Box::new(clocks::exclusion_after_step)),
         ("local order", Box::new(order::local_order)),
         ("order", order::first_come()),
         ("turns of others", Box::new(order::turns)),

@@ -44,6 +44,8 @@ pub(crate) struct Scene {
     pub(crate) writes: u64,
     /// The latest time at which all clocks were set back together.
     pub(crate) set_back: Option<Instant>,
+    /// The latest time at which all clocks were set ahead together.
+    pub(crate) stepped_ahead: Option<Instant>,
     /// The latest time at which an address moved.
     pub(crate) moved: Option<Instant>,
     pub(crate) health: Health,
@@ -106,6 +108,7 @@ impl Scene {
             eviction: vec![(false, Instant::default()); nodes.len()],
             writes: 0,
             set_back: None,
+            stepped_ahead: None,
             moved: None,
             health: Health::new(clients, nodes.len(), now),
             faulty: vec![Vec::new(); clients],

@@ -22,8 +22,6 @@ use holders::{Holder, Kind, Options, PLAIN};
 const NAME: &str = "a";
 const TTL: Duration = Duration::from_secs(10);
 const DELAY: Duration = Duration::from_secs(5);
-/// How long the holder's clock stands still in [`End::ClockMoves`].
-const STANDSTILL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
@@ -261,7 +259,7 @@ fn check(end: End, kind: Kind, delay: Duration) -> Result<(), String> {
 
         // The renewal that reveals a moved clock does not count, but has still extended the keys.
         let latest_expiry = if end == End::ClockMoves { ended + TTL + delay } else { expiry };
-        (expiry.saturating_sub(STANDSTILL), latest_expiry + 500 * MS)
+        (expiry, latest_expiry + 500 * MS)
     } else if end.is_within_margin() {
         (valid_until, valid_until + 50 * MS)
     } else {
@@ -314,13 +312,21 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
             world.sim.advance(TTL / 2);
             holder.finish();
         }
-        End::ClockMoves => {
-            client.env.pause_until(world.sim.now() + STANDSTILL);
-            client.env.stop_clock_until(world.sim.now() + STANDSTILL);
-        }
+        End::ClockMoves => stand_still(world, holder),
         End::Revoked => drop(operator.env.run(operator.locks.revoke(holder.held.name().clone()))),
         End::RenewLimit | End::IgnoredRenewLimit | End::Stalls => {}
     }
+}
+
+/// Stops the holder's clock for so long that no validity is left. The extension that reveals this
+/// reaches the nodes just before the keys expire.
+fn stand_still(world: &World, holder: &Holder<'_>) {
+    let standstill = holder.held.remaining() - 50 * MS;
+    holder.client.env.pause_until(world.sim.now() + standstill);
+    holder.client.env.stop_clock_until(world.sim.now() + standstill);
+    world.sim.advance(standstill);
+
+    world.within(SECOND, holder.held.extend()).unwrap_err();
 }
 
 fn fail_one_renewal(world: &World, holder: &Holder<'_>) {

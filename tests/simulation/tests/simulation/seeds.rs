@@ -61,6 +61,15 @@ fn periodic_jobs_keep_all_invariants() {
 }
 
 #[test]
+fn clock_steps_keep_all_invariants() {
+    let seeds = simulation::seeds_with("mixed", &["StepTogether"]);
+    let seeds = seeds.take(number("REDLOCK_SEEDS").unwrap_or(3) as usize);
+    let bad: Vec<_> =
+        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
+    assert!(bad.is_empty(), "{bad:#?}");
+}
+
+#[test]
 fn reconnects_keep_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["Reconnects"]);
     let mut seen = BTreeSet::new();

@@ -9,7 +9,7 @@ use crate::id::{Instant, MemoryStatus};
 use crate::node::MarkRequest;
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::ObservedNode;
-use crate::protocol::{ClockFault, Moved};
+use crate::protocol::{ClockFault, Moved, Trust};
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
@@ -35,20 +35,28 @@ impl NodeMonitor<'_> {
         self.restart_guard.state().clocks.culprit(now)
     }
 
-    /// Gives up all locks, because this client has measured their validity with a wrong clock.
+    /// Pauses new locks. If keys may expire early by this client's clock, also shortens and renews
+    /// the held ones.
     fn handle_own_move(&self, now: Instant) {
         events::own_clock_moved();
         self.driver.meters.own_clock_moved();
 
-        let are_lost =
-            self.restart_guard.rules.after_own_clock_move(&mut self.restart_guard.state().clocks, now);
-        // This is false only in tests that switch the safeguard off.
-        if are_lost {
-            // Void pending acquisitions first, so that none of them succeeds just after we have
-            // ended the existing leases.
+        let rules = &self.restart_guard.rules;
+        let lost_time = rules.lost_time(&self.restart_guard.state().clocks);
+        if let Some(lost_time) = lost_time
+            && !lost_time.is_zero()
+        {
+            // Void pending acquisitions first, so that none of them succeeds with a whole validity
+            // just after we have shortened the existing leases.
             self.restart_guard.void_acquisitions(&mut self.restart_guard.state(), LostReason::ClockMoved);
-            self.driver.lose_leases(LostReason::ClockMoved);
+            if let Some(renewal) = self.driver.renewal() {
+                renewal.shorten_all(lost_time, now);
+            }
         }
+
+        // Do this last, because a renewal may restore keys, which is safe only within the true
+        // validity.
+        rules.after_own_clock_move(&mut self.restart_guard.state().clocks, lost_time, now);
     }
 
     /// Updates the markers of nodes whose clocks have jumped. If an update fails, the jump stays on
@@ -69,7 +77,12 @@ impl NodeMonitor<'_> {
         let failed = self.driver.mark(requests, timeout).await;
 
         let mut state = self.restart_guard.state();
-        for &(node, _) in moves {
+        for &(node, moved) in moves {
+            // Leave a clock that has since jumped in another way to the next inspection.
+            if state.clocks.trust(node, now) != Trust::Moved(moved) {
+                continue;
+            }
+
             let address = self.driver.nodes()[node].address();
             let is_done = if recipients.contains(&node) {
                 failed.iter().all(|error| *error.node != *address)

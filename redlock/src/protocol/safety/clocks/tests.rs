@@ -115,6 +115,68 @@ fn moved_quorum_blames_own_clock() {
     assert_eq!(world.trusted().len(), 5);
 }
 
+/// Steps all clocks, and reads them.
+fn step_all(world: &mut World, micros: i64) {
+    world.offsets.iter_mut().for_each(|offset| *offset += micros);
+    world.watch(1);
+}
+
+#[test]
+fn gain_covers_every_step_forward_until_it_is_handled() {
+    let mut world = World::new();
+    world.watch(1);
+    step_all(&mut world, -700_000);
+    assert_eq!(world.clocks.gain(), Duration::ZERO);
+
+    // Each step counts with the error of two readings, and the allowance of 102 ms.
+    step_all(&mut world, 200_000);
+    step_all(&mut world, 300_000);
+    assert_eq!(world.clocks.gain(), Duration::from_micros(500_000 + 2 * 102_400));
+    assert_eq!(world.clocks.culprit(world.now), ClockFault::Own);
+
+    world.clocks.forget_all(world.now);
+    assert_eq!(world.clocks.gain(), Duration::ZERO);
+}
+
+#[test]
+fn only_a_slight_setback_is_waited_out() {
+    for (steps, wait) in
+        [(&[-500_000][..], 1), (&[-1_800_000], 2), (&[-1_900_000], 31), (&[-1_800_000, -1_800_000], 31)]
+    {
+        let mut world = World::new();
+        world.watch(2);
+        steps.iter().for_each(|&micros| step_all(&mut world, micros));
+        (0..5).for_each(|node| world.clocks.forget(node, world.now));
+
+        world.watch(wait.max(2) - 2);
+        assert!(world.trusted().is_empty(), "{steps:?}");
+        world.watch(wait.min(2));
+        assert_eq!(world.trusted().len(), 5, "{steps:?}");
+    }
+}
+
+#[test]
+fn slight_setback_blames_no_own_clock() {
+    let mut world = World::new();
+    world.watch(2);
+    step_all(&mut world, -500_000);
+
+    assert!(matches!(world.clocks.culprit(world.now), ClockFault::Nodes(moves) if moves.len() == 5));
+}
+
+#[test]
+fn setback_earns_no_trust_for_a_clock_that_was_ahead() {
+    let mut world = World::new();
+    world.offsets[0] += 500_000;
+    world.watch(2);
+    world.offsets[0] -= 500_000;
+    world.watch(1);
+    world.clocks.forget(0, world.now);
+
+    world.watch(20);
+    assert_eq!(world.trusted(), [1, 2, 3, 4]);
+}
+
 #[test]
 fn slewing_clock_is_noticed_in_time() {
     let mut world = World::new();

@@ -36,6 +36,9 @@ pub(crate) enum Event {
     Tick,
     /// The engine has found that the lease is lost.
     Lose(LostReason),
+    /// The keys may expire this much earlier than their grants have promised, because clocks have
+    /// jumped.
+    Shorten(Duration),
     /// The acquisition returns the lease to its caller.
     Deliver,
     /// The renewal limit and the minimum hold time count from now.

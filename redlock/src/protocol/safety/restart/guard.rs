@@ -288,20 +288,39 @@ impl RestartGuard {
             return None;
         }
 
+        // A slight setback needs no floor, because new locks wait until the clock has caught up.
+        // Each client would write its own, and each new marker makes the others' renewals fail once.
+        if moved.caught_up_at.is_some() {
+            return None;
+        }
+
         Some(MarkRequest::new(marker.node_set, Mark::Raise { floor: *min_floor }))
     }
 
-    /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client
-    /// is lost.
-    pub(crate) fn after_own_clock_move(&self, clocks: &mut Clocks, now: Instant) -> bool {
-        if !self.protections.own_clock() {
+    /// The time to take off every validity after a quorum of clocks has moved. Only tests switch
+    /// this safeguard off.
+    pub(crate) fn lost_time(&self, clocks: &Clocks) -> Option<Duration> {
+        self.protections.own_clock().then(|| clocks.gain())
+    }
+
+    /// Lets the clocks renew locks again, once `lost_time` has been taken off every validity. They
+    /// grant no new locks and end no quarantine until all earlier validities have ended.
+    pub(crate) fn after_own_clock_move(
+        &self,
+        clocks: &mut Clocks,
+        lost_time: Option<Duration>,
+        now: Instant,
+    ) {
+        let Some(lost_time) = lost_time else {
             // With the safeguard switched off, treat the jump as if it had happened long ago.
             clocks.forget_all(Instant::from_nanos(0));
-            return false;
-        }
+            return;
+        };
 
-        clocks.forget_all(now);
-        true
+        // A clock that has jumped further in the meantime needs another turn.
+        if clocks.gain() <= lost_time {
+            clocks.forget_all(now);
+        }
     }
 
     /// Whether the clock guard applies to a node, so that its replies count only while its clock is

@@ -186,6 +186,19 @@ fn moved_clock_has_no_vote_and_hides_keys_only_if_it_is_ahead() {
 }
 
 #[test]
+fn handled_jump_stops_only_new_locks_if_the_clock_agrees() {
+    for (clock, renews) in [
+        (Trust::Settling(0), true),
+        (Trust::Unwatched(Some(5)), false),
+        (Trust::Moved(clock_move(0, 5_000_000)), false),
+    ] {
+        let grant = GrantFacts { clock, ..GRANT };
+        assert!(alone(with(Facts::Grant(grant))).is_err());
+        assert_eq!(alone(with(Facts::Grant(GrantFacts { is_extension: true, ..grant }))).is_ok(), renews);
+    }
+}
+
+#[test]
 fn distant_clock_has_no_vote() {
     assert_eq!(
         alone(with(Facts::Grant(GrantFacts { clock_too_far: Some(9), ..GRANT }))),

@@ -264,16 +264,6 @@ pub(super) fn deletion() -> Rule {
     })
 }
 
-/// A holder whose clock was stopped gives up its locks.
-pub(super) fn standstill(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Event::Stood { client, until } = event else { return Ok(()) };
-
-    let keeps = scene
-        .open_holds()
-        .any(|(_, hold)| hold.client == *client && hold.acquired < *until && hold.held.is_valid());
-    forbid(keeps, || format!("client {client} believes in a lock long after its clock had stood still"))
-}
-
 /// A revoked holder has until the end of its validity to stop.
 pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, new)) = successor(scene, event) else { return Ok(()) };

@@ -47,6 +47,8 @@ fn setting(dice: &Dice<'_>) -> Setting {
     let mut setting = draft(dice, procedures.is_empty() && !has_wrong_clocks);
     if has_wrong_clocks && setting.nodes > 2 {
         add_wrong_clocks(dice, &mut setting);
+    } else if has_wrong_clocks && procedures.is_empty() {
+        add_joint_steps(&mut setting);
     }
     complete(dice, setting, procedures)
 }
@@ -111,6 +113,12 @@ fn add_wrong_clocks(dice: &Dice<'_>, setting: &mut Setting) {
     forget_minorities_only(setting);
 }
 
+/// One or two nodes have no minority, so their clocks are stepped together.
+fn add_joint_steps(setting: &mut Setting) {
+    setting.troubles.push((5, Trouble::StepTogether));
+    setting.features.retain(|feature| *feature != Feature::Distances);
+}
+
 /// One seed of six has operators.
 fn draw_procedures(dice: &Dice<'_>) -> Vec<Procedure> {
     if dice.below(6) > 0 {
@@ -165,6 +173,7 @@ pub(super) fn forget_minorities_only(setting: &mut Setting) {
 fn may_lose_one(setting: &Setting) -> bool {
     setting.suffers(Trouble::ForgetOne)
         || !setting.wrong_clocks.is_empty()
+        || setting.suffers(Trouble::StepTogether)
         || setting.procedures.iter().any(|procedure| {
             !matches!(
                 procedure,
@@ -235,7 +244,7 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
             client.wait_queue &= dice.below(5) > 0;
             client.fencing = dice.below(8) > 0;
         }
-        if !setting.wrong_clocks.is_empty() {
+        if !setting.wrong_clocks.is_empty() || setting.suffers(Trouble::StepTogether) {
             // A client tolerates steps up to the drift allowance of its usual TTL, so no lock may
             // have less.
             client.ttl.start = client.usual_ttl.as_millis() as u64;

@@ -261,6 +261,11 @@ impl Scene {
 
     /// Whether a lock may have a second holder through no fault of the library.
     pub(crate) fn is_excused(&self, hold: &Hold) -> bool {
+        self.is_excused_without_step(hold) || Some(self.calls[hold.call].began) <= self.stepped_ahead
+    }
+
+    /// The same, for another reason than a step of all clocks.
+    pub(crate) fn is_excused_without_step(&self, hold: &Hold) -> bool {
         let asked = self.calls[hold.call].began;
         self.stopped[hold.client].is_some_and(|until| asked < until)
             || asked < self.excused

@@ -137,8 +137,12 @@ fn sudden_loss_does_not_release_an_abandoned_step() {
     let guard = world.acquire(&client, NAME, TTL);
     let step = guard.step(LONGEST).unwrap();
 
-    client.env.pause_until(world.sim.now() + SECOND);
-    client.env.stop_clock_until(world.sim.now() + SECOND);
+    // The extension reveals the standstill, and reaches the nodes just before the keys expire.
+    let standstill = guard.remaining() - 50 * MS;
+    client.env.pause_until(world.sim.now() + standstill);
+    client.env.stop_clock_until(world.sim.now() + standstill);
+    world.sim.advance(standstill);
+    world.within(SECOND, guard.extend()).unwrap_err();
     assert_eq!(world.within(TTL, guard.lost()), Some(LostReason::ClockMoved));
     assert_eq!(guard.step(LONGEST).unwrap_err(), StepError::Lost(LostReason::ClockMoved));
 

@@ -1,12 +1,13 @@
 //! Wrong clocks of nodes and of the client.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use redlock::node::{AcquireRequest, Fence, Node, ReleaseRequest};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{OwnerToken, Ttl};
+use redlock::{LockState, LostReason, OwnerToken, Ttl};
 
-use super::fixture::{TTL, name};
+use super::fixture::{NAME, TTL, name};
 use crate::world::{Client, World, millis};
 
 const SECOND: i64 = 1_000_000;
@@ -51,6 +52,112 @@ fn stepped_clocks_regain_trust() {
                 .unwrap_or_else(|error| panic!("{count} {moves:?}: {error}")),
         );
     }
+}
+
+/// Steps all clocks, with this pause after each.
+fn step_all(world: &World, micros: i64, pause: Duration) {
+    for node in &world.nodes {
+        node.step_clock(micros);
+        if !pause.is_zero() {
+            world.sim.advance(pause);
+        }
+    }
+}
+
+#[test]
+fn lock_survives_a_step_of_all_clocks() {
+    for count in [1, 2, 3, 5] {
+        for micros in [SECOND / 5, 2 * SECOND, -SECOND / 2, -HOURS] {
+            for pause in [Duration::ZERO, millis(700)] {
+                let (world, client) = World::initialised(count);
+                let guard = world.wait_for_lock(&client, TTL).unwrap();
+                world.sim.advance(millis(500));
+
+                step_all(&world, micros, pause);
+                world.sim.advance(TTL * 3);
+                assert_eq!(guard.state(), LockState::Held, "{count} nodes, {micros} us, {pause:?} apart");
+            }
+        }
+    }
+}
+
+#[test]
+fn step_forward_is_taken_off_a_validity_that_cannot_be_renewed() {
+    for count in [1, 3] {
+        let (world, client) = World::initialised(count);
+        let guard = world.wait_for_lock(&client, TTL).unwrap();
+        client.meets_for(Op::Extend, &Fault::refuse());
+        step_all(&world, 3 * SECOND, Duration::ZERO);
+
+        assert_eq!(world.within(TTL, guard.lost()), Some(LostReason::Expired));
+        assert_eq!(world.holding_nodes().len(), count, "the keys have expired within the validity");
+    }
+}
+
+#[test]
+fn renewal_that_was_granted_before_a_step_is_shortened_too() {
+    let (world, client) = World::initialised(1);
+    let guard = world.wait_for_lock(&client, TTL).unwrap();
+
+    // The node grants at once, but the caller reads that only after the step has been handled.
+    let mut extension = std::pin::pin!(guard.extend());
+    world.sim.block_on(futures::future::poll_immediate(&mut extension));
+    world.sim.advance(millis(1));
+    assert_eq!(client.asked(0, Op::Extend), 1);
+    client.meets_for(Op::Extend, &Fault::refuse());
+    step_all(&world, 3 * SECOND, millis(2_000));
+    world.sim.block_on(extension).unwrap();
+
+    world.within(TTL, guard.lost());
+    assert_eq!(world.holding_nodes(), [0], "the key has expired within the validity");
+}
+
+#[test]
+fn step_beyond_the_validity_ends_the_lock() {
+    let (world, client) = World::initialised(1);
+    let guard = world.wait_for_lock(&client, TTL).unwrap();
+    step_all(&world, 10 * SECOND, Duration::ZERO);
+
+    assert_eq!(world.within(TTL / 4, guard.lost()), Some(LostReason::ClockMoved));
+}
+
+#[test]
+fn new_locks_wait_for_max_ttl_unless_the_step_was_a_slight_setback() {
+    for count in [1, 3] {
+        for (micros, waits) in [(-SECOND / 2, false), (-5 * SECOND, true), (SECOND / 5, true)] {
+            let (world, client) = World::initialised(count);
+            let before = token(&world, &client);
+            step_all(&world, micros, Duration::ZERO);
+
+            let stepped = world.sim.now();
+            assert!(token(&world, &client) > before);
+            let waited = world.since(stepped);
+            assert!(if waits { waited > TTL } else { waited < TTL / 8 }, "{count}, {micros}: {waited:?}");
+        }
+    }
+}
+
+#[test]
+fn new_name_gets_a_token_above_the_time_before_a_setback() {
+    for micros in [-SECOND / 2, -5 * SECOND] {
+        let (world, client) = World::initialised(1);
+        token(&world, &client);
+        let before = world.nodes[0].clock().unwrap().at(world.sim.now());
+        step_all(&world, micros, Duration::ZERO);
+
+        let guard = world.within(TTL * 2, client.locks.lock("new").acquire()).unwrap();
+        assert!(guard.fencing_token().unwrap().get() > before, "{micros}");
+    }
+}
+
+#[test]
+fn step_forward_ends_no_quarantine() {
+    let world = World::fresh(1);
+    let _client = world.member();
+    world.sim.advance(TTL / 10);
+    step_all(&world, 9 * SECOND, TTL * 4 / 5);
+
+    assert!(!world.is_admitted(0));
 }
 
 #[test]
@@ -185,7 +292,7 @@ fn wrong_own_clock_voids_a_pending_acquisition() {
     for link in &client.links {
         link.set_for(Op::Raise, Fault::delay(millis(0), pause + millis(300)));
     }
-    let lock = client.locks.lock(super::fixture::NAME);
+    let lock = client.locks.lock(NAME);
     let acquiring = client.env.run(async move { lock.try_acquire().await });
     world.sim.advance(millis(5));
     assert!(client.asked(1, Op::Raise) + client.asked(2, Op::Raise) > 0);

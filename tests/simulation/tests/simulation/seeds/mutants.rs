@@ -59,7 +59,8 @@ missed! {
     returns []: returned_server 40;
     rates []: drift_allowance 40 lost_ahead 10;
     deletions []: extend_owner_check 10 lost_on_majority 10 restore_new_only 100;
-    clocks []: never_shorten 100 fence_clamp 100 clock_guard 100 own_clock 300;
+    clocks []: never_shorten 100 fence_clamp 100 clock_guard 100;
+    mixed ["StepTogether"]: own_clock 300;
     erosion []: fence_extend 100 restore 100;
     setback []: fence_floor 100;
     absences []: late_admission 40 provisional_floor 40 near_clocks 40;

@@ -172,7 +172,7 @@ fn huge_limit_exceeds_every_distance() {
 #[test]
 fn first_move_stays_until_it_is_handled() {
     let clocks = after(3, &[(0, 1, 7), (0, 2, 7 + STEP), (0, 3, 7)]);
-    let first = Moved { by: STEP, at: at(2), good_until: at(1), before: 7 };
+    let first = Moved { by: STEP, at: at(2), good_until: at(1), before: 7, caught_up_at: None };
     assert_eq!(clocks.trust(0, at(3)), Trust::Moved(first));
 }
 

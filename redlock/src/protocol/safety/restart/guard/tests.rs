@@ -178,15 +178,31 @@ fn clock_that_was_set_back_raises_the_floor_above_its_old_time() {
 }
 
 #[test]
-fn move_of_our_own_clock_ends_all_locks_and_all_trust() {
+fn move_of_our_own_clock_ends_all_trust() {
     let now = at(100_000);
     let mut clocks = clocks_with([0; 3], now);
-    assert!(guard().after_own_clock_move(&mut clocks, now));
+    guard().after_own_clock_move(&mut clocks, Some(Duration::ZERO), now);
 
     for node in 0..3 {
         clocks.observe(node, 0, 0, now);
     }
     assert_eq!(clocks.trust(0, now), Trust::Settling(0));
+}
+
+#[test]
+fn jump_stays_on_record_until_all_of_it_is_taken_off() {
+    let now = at(100_000);
+    let mut clocks = clocks_with([0; 3], now);
+    clocks.observe(0, 1_000_000, 1_000_000, now);
+    let lost_time = guard().lost_time(&clocks);
+    clocks.observe(0, 2_000_000, 2_000_000, now);
+
+    guard().after_own_clock_move(&mut clocks, lost_time, now);
+    assert!(clocks.any_moved());
+
+    let lost_time = guard().lost_time(&clocks);
+    guard().after_own_clock_move(&mut clocks, lost_time, now);
+    assert!(!clocks.any_moved());
 }
 
 #[test]

@@ -47,7 +47,9 @@ pub(super) fn our_clock_jumps(stage: &Stage) {
     let guard = held_everywhere(&locks, &fleet, &stage.name("own clock"));
     // The client must not read the clocks between two steps.
     fleet.iter().for_each(|server| server.pause().unwrap());
-    fleet.iter().for_each(|server| server.step_clock(ClockStep::Back(Duration::from_secs(3_600))).unwrap());
+    fleet
+        .iter()
+        .for_each(|server| server.step_clock(ClockStep::Forward(Duration::from_secs(3_600))).unwrap());
     fleet.iter().for_each(|server| server.resume().unwrap());
     eventually("the lock is lost", || !guard.is_valid());
     assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved));
