@@ -32,7 +32,7 @@ fn find_executable(program: &str) -> Option<PathBuf> {
     env::split_paths(&search_path).map(|folder| folder.join(program)).find(|file| is_executable(file))
 }
 
-fn is_executable(file: &Path) -> bool {
+pub(crate) fn is_executable(file: &Path) -> bool {
     file.is_file() && access(file, Access::EXEC_OK).is_ok()
 }
 

@@ -2,14 +2,24 @@
 //!
 //! They are never corrected, because running clients may hold locks with them.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
 use redlock::LockName;
 
+use crate::executable::is_executable;
 use crate::exit::CliError;
 use crate::log;
 
 /// Fails if a job with this name would probably not exclude its other runs.
 pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
-    if let Some(damage) = name.likely_mistake() {
+    // A name that comes from `find` is spelled like its file, however odd that is.
+    let path = Path::new(OsStr::from_bytes(name.as_bytes()));
+    let is_program = is_executable(path);
+    if let Some(damage) = name.likely_mistake()
+        && (is_program || !path.exists())
+    {
         return Err(CliError::Usage(format!(
             "{} {damage}, so this job would not exclude those with the intended name. Correcting it moves the \
              lock, so stop every client that has this setting first",
@@ -17,10 +27,12 @@ pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
         )));
     }
 
-    // Never resolve the name as a path. That would move the lock, and differ between machines.
-    if name.as_bytes().starts_with(b"./") || name.as_bytes().starts_with(b"../") {
+    // A script that locks `$0` gets another name for each way of calling it. Never resolve the name
+    // as a path: that would move the lock, and differ between machines.
+    let is_relative = name.as_bytes().starts_with(b"./") || name.as_bytes().starts_with(b"../");
+    if is_relative && is_program {
         return Err(CliError::Usage(format!(
-            "{} is a relative path, but names are compared as text, so this job would not exclude one that \
+            "{} is the relative path of a program, but names are compared as text, so this job would not exclude one that \
              spells the path differently. Use a fixed name or an absolute path. That moves the lock, so stop \
              every client that has this setting first",
             mention(name)

@@ -9,6 +9,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use redlock::config::Reader;
 use redlock::node::MemoryStatus;
 use redlock::{BuildError, Locks, LocksBuilder};
 
@@ -103,10 +104,6 @@ impl Source {
 
     /// The builder with all options and variables applied. `None` if nothing names any nodes.
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
-        if self.has_node_option() {
-            variables::refuse_unread()?;
-        }
-
         variables::record_unused(self.unused_variables(false));
         // The library logs them if it reads the environment.
         if !log::is_on() || self.has_node_option() {
@@ -239,11 +236,13 @@ impl LockSource {
     /// As [`builder`](Self::builder), for a caller that reports the builder's warnings itself.
     pub(crate) fn quiet_builder(&self) -> Result<LocksBuilder, CliError> {
         let builder = if self.local {
-            variables::refuse_unread()?;
             variables::record_unused(self.source.unused_variables(true));
             variables::warn();
             hints::record_source("--local");
-            Locks::builder().file(local::directory()?)
+
+            // The reader refuses the variables that contradict this directory.
+            let config = Reader::new().nodes(&local::directory()?.address(), "--local");
+            config.map_err(BuildError::from)?.into_builder()?
         } else {
             // There is no default. Two machines that are not configured would otherwise both
             // believe that they hold the lock.

@@ -19,4 +19,6 @@ pub(crate) mod semaphore;
 pub(crate) mod step;
 mod stop;
 pub(crate) mod supervision;
+#[cfg(feature = "config")]
+pub(crate) mod variables;
 pub(crate) mod working;

@@ -42,7 +42,7 @@
 //! * An empty variable is an error, except for `REDLOCK_USERNAME`, `REDLOCK_PASSWORD_FILE` and
 //!   `REDLOCK_CA_FILE`. The first two are ignored with a warning if they do not apply.
 //! * A variable that is not read, such as `REDLOCK_TTL`, causes a warning, unless it is
-//!   [refused](#damaged-values).
+//!   [compared with the settings](#variables-that-are-not-read).
 //! * A host that looks like a port, as in `HOST:7001,7002`, or like the `null` of a template causes
 //!   a warning. So does a prefix that ends with a separator. These do not stop a strict client.
 //! * If one node of a list has TLS, a server without TLS must reply in plain text before it gets
@@ -68,7 +68,7 @@
 //! * The keys for logins and TLS in `[lock.redlock]` are an error if no node is Redis. So are the
 //!   keys for TLS, if another store has a password and no TLS.
 //! * While `REDLOCK_CA_FILE` is set, a node without TLS is an error, even with `Locks::from_toml`.
-//!   A directory is exempt, and so is a list of only Unix sockets.
+//!   Directories and Unix sockets are exempt.
 //!
 //! # Damaged values
 //! A client with one of these values does not start. The command exits with 78, or with 64 for a
@@ -78,15 +78,29 @@
 //! |---|---|
 //! | a prefix, a directory, or a name in `redlock run` and `elect` | A line break, surrounding white space or quotes, `${`, `$(`, `{{ }}` or `%NAME%` |
 //! | a prefix or a directory | Also a segment `$NAME`, a character that is invisible or only resembles ASCII, and the values `null`, `undefined`, `none` and `nil` |
-//! | a directory | Also a leading `~` |
-//! | a name in `redlock run` and `elect` | Also a leading `./` or `../`, because another spelling of the path would be another lock |
+//! | a directory | Also a leading `~`, and a relative path |
+//! | a name in `redlock run` and `elect` | Also full-width characters in a name that is otherwise ASCII, and the path of a program that begins with `./` or `../`, because another spelling would be another lock |
 //!
-//! If a directory really has such a name, reach it through a symbolic link. The library, `status`,
-//! `observe`, `revoke` and `reset` accept every name.
+//! A character resembles ASCII if the Unicode normalisation NFKC turns it into ASCII, as it does
+//! with full-width letters and digits. Typographic quotes and dashes count too. Text in another
+//! language may have the punctuation of that language, and a folder may also have its digits.
 //!
-//! The command and [`Config::from_env`] also refuse `REDLOCK_` followed by `PREFIX`, `DB`,
-//! `DIRECTORY`, `ADDRS`, `MASTER_NAME`, `TAKEOVER_DELAY`, `MAX_TTL` or `TLS`. These variables are
-//! not read, so unset or rename them.
+//! If a directory really has such a name, reach it through a symbolic link. `run` and `elect` accept
+//! the path of any existing file that is no program. The library, `status`, `observe`, `revoke` and
+//! `reset` accept every name.
+//!
+//! # Variables that are not read
+//! Reading these variables would move the locks of running clients. A script or a program may apply
+//! them itself, so they are an error only if the client lacks the setting that they state.
+//!
+//! | `REDLOCK_` followed by | is refused | by |
+//! |---|---|---|
+//! | `PREFIX`, `DB`, `DIRECTORY`, `ADDRS`, `MASTER_NAME`, `TAKEOVER_DELAY`, `MAX_TTL` | if it differs from the setting in effect | the command, [`Config::from_env`] and a [`Reader`] |
+//! | `TLS` | if it is true, and a server has no TLS | the same |
+//! | `CERT_FILE`, `KEY_FILE` | if a server gets no client certificate | every client with a [`Config`] |
+//!
+//! An empty value counts as unset, except for `PREFIX`. Directories and Unix sockets need no TLS.
+//! [`Config::from_env`] refuses the first two rows whatever their value if no variable names the nodes.
 //!
 //! The rest of this page is `docs/configuration.md`.
 //!
@@ -144,6 +158,7 @@ use store::Backend;
 use value::Item;
 
 use crate::api::builder::NodeConfig;
+use crate::api::variables::Variable;
 use crate::engine::settings::Settings;
 
 /// A configuration that was read and checked: where the locks are stored, and how they are
@@ -157,6 +172,8 @@ pub struct Config {
     /// `None` means a majority.
     quorum: Option<usize>,
     start_without_quorum: bool,
+    /// The variables that are not read, but must agree with the client's final settings.
+    variables: Vec<Variable>,
 }
 
 impl Config {
@@ -165,11 +182,11 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] if the file cannot be read, or violates the rules of this [module](self).
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        Reader::new().file(path)
+        Reader::new().read_file(path.as_ref())
     }
 
     /// Reads the text of a file. `origin` is the path of that file, which need not exist. It
-    /// appears in error messages, and relative paths in the text start in its folder. Blocks the
+    /// appears in error messages, and the relative paths of password and TLS files start in its folder. Blocks the
     /// thread while it checks the TLS files.
     ///
     /// # Errors
@@ -184,7 +201,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] if the list violates the rules of this [module](self).
     pub fn from_nodes(list: &str, origin: &str) -> Result<Self, ConfigError> {
-        Reader::new().nodes(list, origin)
+        environment::from_nodes(list, origin, None)
     }
 
     /// Reads the configuration that `REDLOCK_CONFIG` or `REDLOCK_NODES` specifies; `None` if
@@ -212,7 +229,7 @@ fn from_document(document: &Document<'_>, lock: Option<Item>, folder: &Path) -> 
     store::require_prefix(&table, backend)?;
     let quorum = store::read_quorum(&table, &nodes)?;
     let start_without_quorum = table.boolean("startWithoutQuorum")?.unwrap_or(false);
-    Ok(Config { nodes, settings, quorum, start_without_quorum })
+    Ok(Config { nodes, settings, quorum, start_without_quorum, variables: Vec::new() })
 }
 
 /// The sub-tables of `[lock]`. Fails if a key is unknown or repeated.

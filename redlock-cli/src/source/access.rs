@@ -181,10 +181,11 @@ fn has_no_login(list: &str) -> bool {
     !list.contains('@')
 }
 
-/// Whether the list has schemes for servers, and all of them mean TLS. Such a scheme ends with an
+/// Whether the list has schemes for servers on a network, and all of them mean TLS. Such a scheme ends with an
 /// added `s`.
 fn has_only_tls(list: &str) -> bool {
-    let list = list.to_ascii_lowercase().replace("file://", "");
+    let list =
+        list.to_ascii_lowercase().replace("file://", "").replace("unix://", "").replace("socket://", "");
     list.contains("://")
         && !list.contains("redis://")
         && list.matches("s://").count() == list.matches("://").count()

@@ -4,7 +4,6 @@
 use std::env;
 use std::sync::{Once, OnceLock};
 
-use crate::exit::CliError;
 use crate::log;
 
 /// A variable that has no effect. The texts omit its value, which may be a secret.
@@ -14,35 +13,13 @@ pub(crate) struct Ignored {
     pub(crate) advice: &'static str,
 }
 
-/// The variables that the library refuses when it reads the nodes from the environment.
-const REFUSED: [&str; 8] = [
-    "REDLOCK_ADDRS",
-    "REDLOCK_DB",
-    "REDLOCK_DIRECTORY",
-    "REDLOCK_MASTER_NAME",
-    "REDLOCK_MAX_TTL",
-    "REDLOCK_PREFIX",
-    "REDLOCK_TAKEOVER_DELAY",
-    "REDLOCK_TLS",
-];
-
-/// The other keys of the configuration that have no variable, and other usual names for settings,
-/// such as those of the library's methods.
+/// The keys of the configuration that have no variable, and other usual names for settings, such as
+/// those of the library's methods. The library itself compares those that decide where locks are stored.
 const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ALLOW_EVICTION CERT_FILE CLUSTER \
     CONNECT_TIMEOUT DRIFT_FACTOR EXPIRATION FENCING FENCING_RETENTION HANDOFF KEY_FILE MAX_RETRIES \
     NODE_TIMEOUT QUORUM RENEW_AT_MOST RENEW_LIMIT RESTART_GUARD RETRIES SENTINEL_PASSWORD \
     SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM TOUCH_DELAY TTL USER \
     WAIT_AT_MOST WAIT_QUEUE";
-
-/// Fails as the library would, for nodes that an option names.
-pub(super) fn refuse_unread() -> Result<(), CliError> {
-    let Some(name) = REFUSED.into_iter().find(|name| env::var_os(name).is_some()) else { return Ok(()) };
-
-    let problem = "this variable is not read, so the client would run without that setting; unset or rename it, \
-                   which keeps the locks where they are. To apply the setting in another way, stop every client \
-                   that has this setting first";
-    Err(CliError::Misconfigured(format!("{name}: {problem}")))
-}
 
 fn advice(setting: &str) -> &'static str {
     match setting {

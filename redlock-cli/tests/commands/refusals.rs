@@ -1,7 +1,7 @@
 //! Settings that would lead to other locks, or show a password, are refused. The remedies work.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::{Command, Stdio};
 
 use futures::executor::block_on;
@@ -190,14 +190,15 @@ fn table_without_a_prefix_is_refused() {
         let setting = format!("[lock.{table}] prefix: ");
         assert_file_refused(&sandbox, &format!("[lock.{table}]\n{login}"), &[&setting, STOP_FIRST]);
     }
-    assert_file_refused(&sandbox, "[lock.file]\ndirectory = 'locks'", &["[lock.file] prefix: ", STOP_FIRST]);
+    let table = format!("[lock.file]\ndirectory = {:?}", sandbox.path("locks"));
+    assert_file_refused(&sandbox, &table, &["[lock.file] prefix: ", STOP_FIRST]);
     assert!(!sandbox.path("locks").exists());
 }
 
 #[test]
 fn advised_prefix_shares_the_locks_of_urls() {
     let sandbox = Sandbox::new();
-    let table = "[lock.file]\ndirectory = 'locks'\nnodeTimeout = '3s'";
+    let table = &format!("[lock.file]\ndirectory = {:?}\nnodeTimeout = '3s'", sandbox.path("locks"));
     let rival = |text: &str| finish(redlock(RIVAL).env("REDLOCK_CONFIG", sandbox.write("lock.toml", text)));
     let _holder = hold(sandbox.run(&[]));
 
@@ -326,8 +327,26 @@ fn ca_file_variable_applies_beside_a_directory() {
     }
 }
 
+#[test]
+fn ca_file_variable_applies_beside_a_socket() {
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
+    let sandbox = Sandbox::new();
+    let path = sandbox.path("redis.sock");
+    let _local = RedisServer::options().arg("--unixsocket", path.to_str().unwrap()).start().unwrap();
+    let url = server.tls_url().unwrap();
+    let (_, address) = url.split_once('@').unwrap();
+    let socket = file_url(&path).replacen("file", "unix", 1);
+    let list = format!("rediss://{address},{socket}");
+
+    for mut init in [with_variable(&["init", "--yes"], &list), redlock(["init", "--yes", "--nodes", &list])] {
+        finish(init.env("REDLOCK_CA_FILE", certificates.path("ca.crt"))).exits(0);
+    }
+}
+
 /// Texts that a template or an environment file has damaged, each with a part of its error.
-const DAMAGED: [(&str, &str); 7] = [
+const DAMAGED: [(&str, &str); 8] = [
+    ("ａｐｐ", "only look"),
     ("app\r", "carriage return"),
     ("app ", "white space"),
     ("\"app\"", "quotation marks"),
@@ -352,12 +371,22 @@ fn damaged_prefix_or_directory_is_refused() {
     }
 
     assert_file_refused(&sandbox, "[lock.file]\nprefix = 'a'\ndirectory = '~/locks'", &["only a shell"]);
+    assert_file_refused(
+        &sandbox,
+        &config(&[sandbox.nodes()], "prefix = '订单１'"),
+        &["the prefix", "U+FF11"],
+    );
 }
 
 #[test]
 #[cfg(feature = "zookeeper")]
 fn damaged_zookeeper_path_is_refused() {
-    for (path, cause) in [("${APP}", "not expanded"), ("apps/$APP", "not expanded"), ("null", "not set")] {
+    for (path, cause) in [
+        ("${APP}", "not expanded"),
+        ("apps/$APP", "not expanded"),
+        ("null", "not set"),
+        ("%EF%BD%81pp", "U+FF41"),
+    ] {
         let url = format!("zookeeper://127.0.0.1:1/{path}");
         assert_refused(|subcommand| with_variable(&[subcommand], &url), &["the path", cause, STOP_FIRST]);
     }
@@ -385,21 +414,65 @@ fn unusual_prefixes_and_names_are_accepted() {
 }
 
 #[test]
-fn odd_folder_is_reached_by_a_relative_path_or_a_link() {
+fn other_languages_are_accepted_in_prefixes_folders_and_names() {
     let sandbox = Sandbox::new();
-    fs::create_dir(sandbox.path("${APP}")).unwrap();
-    let table =
-        |directory| format!("[lock.file]\nprefix = 'a'\nnodeTimeout = '3s'\ndirectory = '{directory}'");
-    let with_file = |arguments: &[&str], name, directory| {
-        let mut command = redlock(arguments);
-        command.env("REDLOCK_CONFIG", sandbox.write(name, &table(directory)));
-        command
-    };
-    let _holder = hold(with_file(&["run"], "${APP}/lock.toml", "locks"));
 
-    finish(with_file(RIVAL, "lock.toml", "${APP}/locks")).exits(78).reports("symbolic link");
+    for text in ["订单、库存（测试）", "заказ№5", "café", "cafe\u{301}", "São-João-1º", "سفارش\u{200c}ها"]
+    {
+        let directory = sandbox.path("案件１").join(text).display().to_string();
+        let table = format!(
+            "[lock.file]\nprefix = '{text}'\nnodeTimeout = '3s'\ndirectory = \"\"\"{directory}\"\"\""
+        );
+        let mut job = redlock(["run", text, "true"]);
+        job.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &table));
+        assert_eq!(finish(job).exits(0).stderr, "");
+    }
+}
+
+/// The subcommand with a file of this name, whose `[lock.file]` has this directory in TOML's syntax.
+fn with_directory(sandbox: &Sandbox, arguments: &[&str], name: &str, directory: &str) -> Command {
+    let table = format!("[lock.file]\nprefix = 'redlock'\nnodeTimeout = '3s'\ndirectory = {directory}");
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_CONFIG", sandbox.write(name, &table));
+    command
+}
+
+#[test]
+fn odd_folder_is_reached_by_a_link() {
+    let sandbox = Sandbox::new();
+    let rival = |path| with_directory(&sandbox, RIVAL, "lock.toml", &format!("{:?}", sandbox.path(path)));
+    let _holder = hold(sandbox.run(&[]));
+    symlink(sandbox.path(""), sandbox.path("${APP}")).unwrap();
+
+    finish(rival("${APP}/locks")).exits(78).reports("symbolic link");
     symlink(sandbox.path("${APP}"), sandbox.path("link")).unwrap();
-    finish(with_file(RIVAL, "lock.toml", "link/locks")).exits(9);
+    finish(rival("link/locks")).exits(9);
+}
+
+#[test]
+fn relative_directory_is_refused() {
+    let sandbox = Sandbox::new();
+
+    for directory in ["locks", "./locks", "../locks", "."] {
+        let table = format!("[lock.file]\nprefix = 'a'\ndirectory = {directory:?}");
+        assert_file_refused(&sandbox, &table, &["[lock.file] directory", "is relative", STOP_FIRST]);
+    }
+    assert!(!sandbox.path("locks").exists());
+}
+
+#[test]
+fn advised_directory_keeps_the_locks_across_a_deploy() {
+    let (sandbox, first, second) = (Sandbox::new(), Sandbox::new(), Sandbox::new());
+    symlink(first.path(""), sandbox.path("current")).unwrap();
+    let rival = |directory| finish(with_directory(&sandbox, RIVAL, "current/lock.toml", directory));
+    let _holder = hold(first.run(&[]));
+
+    let refusal = rival("'locks'").exits(78).stderr;
+    let advised = refusal.split_once("Write directory = ").unwrap().1.split_once(" to keep").unwrap().0;
+
+    fs::remove_file(sandbox.path("current")).unwrap();
+    symlink(second.path(""), sandbox.path("current")).unwrap();
+    rival(advised).exits(9);
 }
 
 #[test]
@@ -418,6 +491,8 @@ fn job_with_a_damaged_name_is_refused() {
 #[test]
 fn refused_name_is_not_shown_if_it_may_have_a_secret() {
     let sandbox = Sandbox::new();
+
+    write_program(&sandbox, &format!("job PASSWORD={SECRET}"));
 
     for name in ["job\nPASSWORD=SECRET", "\"redis://:SECRET@host\"", "./job PASSWORD=SECRET"] {
         let ran = finish(sandbox.redlock("run", &[&name.replace("SECRET", SECRET), "true"])).exits(64);
@@ -485,17 +560,125 @@ fn script_may_have_its_own_ttl_variable() {
     finish(sandbox.run(&["a", "true"]).env("REDLOCK_TTL", "5")).exits(0).reports("has no effect");
 }
 
+/// The ways to give these nodes to a subcommand: a variable, an option and a file.
+fn each_source(list: &str, arguments: &[&str]) -> [Command; 3] {
+    let (subcommand, rest) = arguments.split_at(1);
+    [
+        with_variable(arguments, list),
+        redlock([subcommand, &["--nodes", list], rest].concat()),
+        at(&[list.to_owned()], arguments),
+    ]
+}
+
 #[test]
-fn relative_path_as_a_name_is_refused() {
+fn unread_variable_that_agrees_is_accepted() {
+    let server = RedisServer::start().unwrap();
+    server.command(&["ACL", "SETUSER", "default", "on", "nopass", "~*", "+@all"]).unwrap();
+    let url = format!("redis://{}/2", server.address());
+    drop(client(std::slice::from_ref(&url)).init_blocking().unwrap());
+    let agreeing = [
+        ("REDLOCK_ADDRS", &*server.address()),
+        ("REDLOCK_DB", "2"),
+        ("REDLOCK_DIRECTORY", ""),
+        ("REDLOCK_MAX_TTL", "30"),
+        ("REDLOCK_PREFIX", "redlock"),
+        ("REDLOCK_TAKEOVER_DELAY", "2s"),
+        ("REDLOCK_TLS", "false"),
+    ];
+    let job = ["run", "--takeover-delay", "2", "-w", "20", "a", "true"];
+
+    for mut command in each_source(&url, &job) {
+        assert_eq!(finish(command.envs(agreeing)).exits(0).stderr, "");
+    }
+
+    for (name, other) in [
+        ("REDLOCK_ADDRS", &*format!("{},127.0.0.1:1", server.address())),
+        ("REDLOCK_DB", "0"),
+        ("REDLOCK_DIRECTORY", "/run/lock"),
+        ("REDLOCK_MASTER_NAME", "mymaster"),
+        ("REDLOCK_MAX_TTL", "1m"),
+        ("REDLOCK_PREFIX", ""),
+        ("REDLOCK_TAKEOVER_DELAY", "3"),
+        ("REDLOCK_TLS", "true"),
+    ] {
+        for mut command in each_source(&url, &job) {
+            finish(command.envs(agreeing).env(name, other)).exits(78).reports(name);
+        }
+    }
+}
+
+#[test]
+fn variables_may_repeat_a_directory_or_a_master() {
     let sandbox = Sandbox::new();
+    let mut job = sandbox.run(&["a", "true"]);
+    job.env("REDLOCK_DIRECTORY", sandbox.path("locks/")).env("REDLOCK_DB", "0").env("REDLOCK_TLS", "true");
+    assert_eq!(finish(job).exits(0).stderr, "");
+
+    let table = "[lock.redis]\naddrs = ['127.0.0.1:1']\nmasterName = 'orders'\nprefix = 'a'";
+    let mut status = redlock(["status", "--config"]);
+    status.arg(sandbox.write("lock.toml", table));
+    finish(status.env("REDLOCK_MASTER_NAME", "orders")).exits(69);
+    finish(status.env("REDLOCK_MASTER_NAME", "order")).exits(78);
+}
+
+#[test]
+fn certificate_variable_without_an_effect_is_refused() {
+    for name in ["REDLOCK_CERT_FILE", "REDLOCK_KEY_FILE"] {
+        for (list, lacking) in
+            [("127.0.0.1:1", "without TLS"), ("rediss://127.0.0.1:1", "client certificate")]
+        {
+            for mut command in each_source(list, JOB) {
+                assert_says(&finish(command.env(name, SECRET)).exits(78), &[name, lacking, "certFile"]);
+            }
+        }
+    }
+}
+
+#[test]
+fn certificate_variables_may_stay_beside_the_advised_keys() {
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
+    let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.text(name));
+    let keys = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}\nrestartGuard = false");
+
+    let mut job = configured(&[server.tls_url().unwrap()], &keys, JOB);
+    finish(job.env("REDLOCK_CERT_FILE", cert).env("REDLOCK_KEY_FILE", key).env("REDLOCK_TLS", "1")).exits(0);
+}
+
+fn write_program(sandbox: &Sandbox, name: &str) {
+    fs::set_permissions(sandbox.write(name, ""), fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[test]
+fn relative_path_of_a_program_is_refused_as_a_name() {
+    let sandbox = Sandbox::new();
+    write_program(&sandbox, "backup");
     finish(sandbox.run(&["backup", "true"])).exits(0);
 
-    for name in ["./backup", "../bin/backup"] {
+    let from_parent = format!("../{}/backup", sandbox.path("").file_name().unwrap().display());
+    for name in ["./backup", &from_parent] {
         for subcommand in ["run", "elect"] {
             let ran = finish(sandbox.redlock(subcommand, &[name, "true"])).exits(64);
             assert_says(&ran, &[name, "absolute path", STOP_FIRST]);
         }
         finish(sandbox.redlock("status", &[name])).exits(0);
+    }
+}
+
+#[test]
+fn paths_from_find_are_accepted_as_names() {
+    let sandbox = Sandbox::new();
+    let files = ["./orders.csv", "./{{ app }}.yaml", "./notes ", "./ｒｅｐｏｒｔ.csv"];
+    for file in files {
+        sandbox.write(file, "");
+    }
+
+    // Another job may have moved a file away, and a folder is executable too.
+    for name in files.into_iter().chain(["./imported.csv", "./locks"]) {
+        for subcommand in ["run", "elect"] {
+            let ran = finish(sandbox.redlock(subcommand, &[name, "printenv", "REDLOCK_NAME"])).exits(0);
+            assert_eq!(ran.stdout, format!("{name}\n"));
+        }
     }
 }
 

@@ -235,7 +235,8 @@ fn other_stores_and_a_missing_guard_have_their_own_cost() {
     let redis = config(&[setup.url()], "maxExpiration = '60s'");
     assert_eq!(effect(&format!("{redis}restartGuard = false")), "lost_locks");
     assert_eq!(effect(&format!("{redis}restartGuard = true")), "quarantine");
-    assert_eq!(effect("[lock.file]\nprefix = 'redlock'\ndirectory = '.'"), "nothing");
+    let directory = setup.sandbox.path("");
+    assert_eq!(effect(&format!("[lock.file]\nprefix = 'redlock'\ndirectory = {directory:?}")), "nothing");
     assert_eq!(effect("[lock.memory]"), "nothing");
     #[cfg(feature = "memcached")]
     {

@@ -214,8 +214,9 @@ fn assert_only_warned(file: &Path, warning: &str, code: &str) {
 #[test]
 fn tilde_within_a_directory_gets_a_warning_and_keeps_its_meaning() {
     let sandbox = Sandbox::new();
-    let file = sandbox
-        .write("lock.toml", "[lock.file]\nprefix = 'redlock'\ndirectory = 'a/~/locks'\nnodeTimeout = '3s'");
+    let directory = sandbox.path("a/~/locks");
+    let table = format!("[lock.file]\nprefix = 'redlock'\ndirectory = {directory:?}\nnodeTimeout = '3s'");
+    let file = sandbox.write("lock.toml", &table);
 
     assert_only_warned(&file, "has a folder named \"~\"", "suspicious-location");
     assert!(sandbox.path("a/~/locks").is_dir());

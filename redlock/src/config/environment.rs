@@ -1,10 +1,12 @@
 //! Reads a configuration from environment variables.
 
 mod access;
+pub(super) mod unread;
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
+use std::time::Duration;
 
 use super::store::Backend;
 use super::value::parse_boolean;
@@ -30,26 +32,18 @@ const PASSWORD_FILE: &str = "REDLOCK_PASSWORD_FILE";
 const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
 const USERNAME: &str = "REDLOCK_USERNAME";
 
-/// Variables that are not read, although a client that ignores one would use other locks, or
-/// protect them less. The command has the same list for its options, in `source/variables.rs`.
-const REFUSED: [&str; 8] = [
-    "REDLOCK_ADDRS",
-    "REDLOCK_DB",
-    "REDLOCK_DIRECTORY",
-    "REDLOCK_MASTER_NAME",
-    "REDLOCK_MAX_TTL",
-    "REDLOCK_PREFIX",
-    "REDLOCK_TAKEOVER_DELAY",
-    "REDLOCK_TLS",
-];
-
 /// Reads the variables. `lookup` returns the value of a variable.
 pub(super) fn load(
     lookup: impl Fn(&str) -> Option<OsString>,
     reader: &Reader,
 ) -> Result<Option<Config>, ConfigError> {
     let (reader, file) = access::with_password(&lookup, reader)?;
-    let Some(mut config) = load_nodes(&lookup, &reader)? else { return Ok(None) };
+    let Some(mut config) = load_nodes(&lookup, &reader)? else {
+        unread::refuse_any(&lookup)?;
+        return Ok(None);
+    };
+    config.variables = unread::compare(&lookup, &config.nodes)?;
+
     if let Some(file) = file {
         access::validate_if_used(&file, &mut config)?;
     }
@@ -72,25 +66,15 @@ fn with_trust_aof(config: Config, value: &OsStr) -> Result<Config, ConfigError> 
 }
 
 fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
-    let text = trimmed(value);
-
-    // A plain number is seconds, as on the command line.
-    let unit = if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') { "s" } else { "" };
-    let max = duration::parse_duration(&format!("{text}{unit}"))
-        .map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))?;
-
+    let max = parse_time(value).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))?;
     config.with_max_ttl(max).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
 }
 
-/// Fails if one of the [`REFUSED`] variables is set. Reading it instead would move the locks of
-/// running clients.
-pub(super) fn refuse_unread(lookup: impl Fn(&str) -> Option<OsString>) -> Result<(), ConfigError> {
-    let Some(name) = REFUSED.into_iter().find(|name| lookup(name).is_some()) else { return Ok(()) };
-
-    let problem = "this variable is not read, so the client would run without that setting; unset or rename it, \
-                   which keeps the locks where they are. To apply the setting in another way, stop every client \
-                   that has this setting first";
-    Err(error(name, problem))
+/// Reads a duration. A plain number is seconds, as on the command line.
+fn parse_time(value: &OsStr) -> Result<Duration, duration::InvalidDuration> {
+    let text = trimmed(value);
+    let unit = if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') { "s" } else { "" };
+    duration::parse_duration(&format!("{text}{unit}"))
 }
 
 /// Warns of the other variables that spell a setting, but are not read.
@@ -101,6 +85,7 @@ pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
     for name in names.iter().filter(|name| lookup(name).is_some()) {
         match name.as_str() {
             NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF | PASSWORD_FILE => {}
+            name if unread::COMPARED.contains(&name) => {}
             NODE_SET | USERNAME | CA_FILE if lookup(NODES).is_some() => {}
             _ => events::setting_ignored(
                 name,
@@ -135,7 +120,7 @@ fn load_nodes(
         (Some(path), None) if trimmed(&path).is_empty() => {
             Err(error(CONFIG, "it is set but empty; expected the path of a file"))
         }
-        (Some(path), None) => reader.file(Path::new(&path)).map(Some),
+        (Some(path), None) => reader.read_file(Path::new(&path)).map(Some),
         (None, Some(urls)) => load_node_list(lookup, &urls, reader).map(Some),
     }
 }
@@ -148,7 +133,7 @@ fn load_node_list(
 ) -> Result<Config, ConfigError> {
     // Do not repeat the text, because it may contain passwords.
     let text = urls.to_str().ok_or_else(|| error(NODES, "it is not UTF-8"))?;
-    let mut config = reader.nodes(text, NODES)?;
+    let mut config = from_nodes(text, NODES, reader.password.as_ref())?;
 
     if let Some(number) = lookup(NODE_SET) {
         let number = trimmed(&number).parse().ok();
@@ -172,6 +157,7 @@ pub(super) fn from_nodes(
         settings: timing::defaults(Backend::Redlock),
         quorum: None,
         start_without_quorum: false,
+        variables: Vec::new(),
     })
 }
 

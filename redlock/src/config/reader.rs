@@ -15,6 +15,10 @@ use crate::backend::common::small_file;
 /// The password applies to every Redis node that has none in its URL or table. For other stores it
 /// applies only if a user is given.
 ///
+/// A reader suits programs that take part of their settings from the environment. So, unlike the
+/// functions of [`Config`], its [`file`](Self::file) and [`nodes`](Self::nodes) also refuse a
+/// [variable that contradicts the configuration](super#variables-that-are-not-read).
+///
 /// ```
 /// # #[cfg(feature = "redis")]
 /// # fn main() -> Result<(), redlock::config::ConfigError> {
@@ -58,9 +62,13 @@ impl Reader {
     /// As [`Config::from_file`].
     ///
     /// # Errors
-    /// As [`Config::from_file`].
+    /// As [`Config::from_file`], and if a variable contradicts the file.
     pub fn file(&self, path: impl AsRef<Path>) -> Result<Config, ConfigError> {
-        let path = small_file::trimmed(path.as_ref());
+        compare_variables(self.read_file(path.as_ref())?)
+    }
+
+    pub(super) fn read_file(&self, path: &Path) -> Result<Config, ConfigError> {
+        let path = small_file::trimmed(path);
         let text = small_file::read_text(path).map_err(|error| {
             let origin = path.display().to_string();
             ConfigError::new(ConfigErrorKind::Unreadable, &origin, format!("cannot read the file: {error}"))
@@ -98,9 +106,9 @@ impl Reader {
     /// As [`Config::from_nodes`].
     ///
     /// # Errors
-    /// As [`Config::from_nodes`].
+    /// As [`Config::from_nodes`], and if a variable contradicts the list.
     pub fn nodes(&self, list: &str, origin: &str) -> Result<Config, ConfigError> {
-        environment::from_nodes(list, origin, self.password.as_ref())
+        compare_variables(environment::from_nodes(list, origin, self.password.as_ref())?)
     }
 
     /// As [`Config::from_env`]. The password of this reader takes precedence over the variables.
@@ -108,10 +116,14 @@ impl Reader {
     /// # Errors
     /// As [`Config::from_env`].
     pub fn env(&self) -> Result<Option<Config>, ConfigError> {
-        environment::refuse_unread(|name| std::env::var_os(name))?;
         environment::warn_of_ignored(|name| std::env::var_os(name));
         environment::load(|name| std::env::var_os(name), self)
     }
+}
+
+fn compare_variables(config: Config) -> Result<Config, ConfigError> {
+    let variables = environment::unread::compare(|name| std::env::var_os(name), &config.nodes)?;
+    Ok(Config { variables, ..config })
 }
 
 impl fmt::Debug for Reader {

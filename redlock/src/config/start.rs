@@ -7,6 +7,7 @@ use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::locks::Locks;
 use crate::id::{InvalidTtl, Ttl};
 
+use super::environment::unread::certificate_variables;
 use super::{Config, ConfigError, ConfigErrorKind};
 
 impl Config {
@@ -40,7 +41,8 @@ impl Config {
     /// A builder with the nodes and settings of this configuration. Nothing is connected yet.
     ///
     /// If `REDLOCK_CA_FILE` is set, the builder refuses a node without TLS
-    /// ([`BuildError::TlsExpected`]). That applies wherever the list of nodes comes from.
+    /// ([`BuildError::TlsExpected`]). That applies wherever the list of nodes comes from. The
+    /// builder also refuses [variables that have no effect](super#variables-that-are-not-read).
     ///
     /// # Errors
     /// [`BuildError::NotBuilt`] if the program was built without the cargo feature of the backend.
@@ -56,6 +58,7 @@ impl Config {
         if super::environment::expects_tls() {
             builder = builder.expect_tls();
         }
+        builder = builder.with_variables(self.variables).with_variables(certificate_variables());
         if let Some(size) = self.quorum {
             builder = builder.quorum(size);
         }

@@ -14,8 +14,17 @@ pub(crate) fn describe(text: &str) -> Option<&'static str> {
     if has_variable(text) {
         return Some("contains a variable that was not expanded");
     }
+    if is_in_full_width(text) {
+        return Some("has full-width characters, which only look like ASCII");
+    }
 
     None
+}
+
+/// Whether the text is ASCII, but was typed at least partly in the full-width mode of an East Asian
+/// keyboard.
+fn is_in_full_width(text: &str) -> bool {
+    !text.is_ascii() && text.chars().all(|c| c.is_ascii() || matches!(c, '\u{ff01}'..='\u{ff5e}'))
 }
 
 /// Whether one pair of quotes encloses the whole text.

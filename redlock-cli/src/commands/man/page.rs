@@ -146,7 +146,8 @@ true or false: whether run and elect act as with \\-\\-foreground. The command i
 If it is set and not empty, the output has no colours.
 .PP
 REDLOCK_ADDRS, REDLOCK_DB, REDLOCK_DIRECTORY, REDLOCK_MASTER_NAME, REDLOCK_MAX_TTL, REDLOCK_PREFIX, REDLOCK_TAKEOVER_DELAY and REDLOCK_TLS are not read.
-It is an error to set one, because the command would run without that setting.
+It is an error if one differs from the setting in effect.
+REDLOCK_CERT_FILE and REDLOCK_KEY_FILE are not read either, and are an error if a server gets no client certificate.
 ";
 
 /// Paragraphs of notes. One with a heading (`Examples:`) becomes a section, and keeps its lines.

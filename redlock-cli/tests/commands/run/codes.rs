@@ -70,7 +70,10 @@ fn command_receives_the_name_and_a_rising_token() {
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
     let file = sandbox.write(
         "etc.toml",
-        "[lock.file]\nprefix = 'redlock'\ndirectory = 'other'\nexpiration = '30s'\nfencing = false\n",
+        &format!(
+            "[lock.file]\nprefix = 'redlock'\ndirectory = {:?}\nexpiration = '30s'\nfencing = false\n",
+            sandbox.path("other")
+        ),
     );
     let mut without_token = redlock(["run", "--config", file.to_str().unwrap(), "a", "-c", print]);
     let ran = finish(without_token.env("REDLOCK_FENCING_TOKEN", "1"));

@@ -1,5 +1,8 @@
 //! Builder settings for all nodes: prefix, login, TLS and the connect timeout.
 
+#[cfg(feature = "config")]
+mod variables;
+
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,6 +19,9 @@ pub(super) struct CommonAccess {
     login: Login,
     tls: Option<TlsFiles>,
     connect_timeout: Option<Duration>,
+    /// The variables that are not read, but must agree with the final settings.
+    #[cfg(feature = "config")]
+    variables: Vec<crate::api::variables::Variable>,
 }
 
 /// # Login and TLS
@@ -223,10 +229,8 @@ impl LocksBuilder {
             return Ok(());
         }
 
-        // Nothing crosses a network here, so TLS could protect nothing. But a socket in the list
-        // keeps the file from being applied to the other nodes.
-        let has_no_server = config.access_mut().is_none();
-        if has_no_server || (config.is_socket() && self.node_configs().all(|node| node.is_socket())) {
+        // Nothing crosses a network on the way to a directory or a socket.
+        if config.scheme().is_none() {
             return Ok(());
         }
 

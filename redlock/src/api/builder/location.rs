@@ -10,9 +10,15 @@ use crate::id::damage;
 /// The words that programs and templates print for a value that is not set.
 pub(super) const NO_VALUE: [&str; 4] = ["null", "undefined", "none", "nil"];
 
+/// Characters that resemble ASCII or are invisible, but belong to the spelling of some languages:
+/// Chinese and Japanese punctuation, the joiners of Persian, Indian scripts and emoji, and signs for
+/// numbers.
+const NATIVE_MARKS: &str =
+    "\u{3001}\u{ff0c}\u{ff08}\u{ff09}\u{ff01}\u{ff1f}\u{200c}\u{200d}\u{2116}\u{aa}\u{ba}";
+
 impl NodeConfig {
     /// Fails if a setting that decides where this node stores a lock is damaged.
-    pub(super) fn refuse_damaged_location(&self) -> Result<(), BuildError> {
+    pub(crate) fn refuse_damaged_location(&self) -> Result<(), BuildError> {
         for (setting, text) in self.location() {
             let Some(problem) = describe_damage(setting, text) else { continue };
 
@@ -28,7 +34,7 @@ impl NodeConfig {
 
 /// Describes what is wrong with the value of a setting, in words that follow it.
 fn describe_damage(setting: &str, text: &str) -> Option<String> {
-    if let Some(character) = typos::look_alike(text) {
+    if let Some(character) = wrong_character(setting, text) {
         return Some(format!("has a wrong character: {character}"));
     }
     if let Some(problem) = damage::describe(text) {
@@ -45,6 +51,27 @@ fn describe_damage(setting: &str, text: &str) -> Option<String> {
     }
 
     None
+}
+
+/// Describes the first character that was probably meant to be ASCII, or to be absent.
+fn wrong_character(setting: &str, text: &str) -> Option<String> {
+    if setting != "directory" {
+        return typos::look_alike(&without_native(text, |c| NATIVE_MARKS.contains(c)));
+    }
+
+    // A folder has its name before anybody keeps locks in it, and that may include full-width digits.
+    let is_native = |c: char| NATIVE_MARKS.contains(c) || c.is_alphanumeric();
+    text.split('/').find_map(|folder| typos::look_alike(&without_native(folder, is_native)))
+}
+
+/// Removes these characters from a text, unless all of it could be taken for ASCII.
+fn without_native(text: &str, is_native: impl Fn(char) -> bool) -> String {
+    let resembles_ascii = text.chars().all(|c| c.is_ascii() || typos::looks_like(c).is_some());
+    if resembles_ascii {
+        return text.to_owned();
+    }
+
+    text.replace(is_native, "")
 }
 
 fn is_shell_variable(segment: &str) -> bool {
@@ -64,6 +91,18 @@ mod tests {
             }
         }
         assert!(describe_damage("directory", "~ann/locks").is_some());
+    }
+
+    #[test]
+    fn characters_that_resemble_ascii_are_damage() {
+        for text in
+            ["ｏｒｄｅｒｓ", "shop１", "pro\u{fb01}le", "\u{1d41a}pp", "a\u{200d}b", "a、b", "订单：lock"]
+        {
+            for setting in ["prefix", "directory", "path"] {
+                assert!(describe_damage(setting, text).is_some(), "{setting} {text}");
+            }
+        }
+        assert!(describe_damage("directory", "/srv/案件/ｌｏｃｋｓ").is_some());
     }
 
     #[test]

@@ -67,6 +67,9 @@ impl LocksBuilder {
 
     /// Creates the nodes, and does not wait for them.
     fn start_nodes(&self, env: &Arc<dyn Env>, settings: &Settings) -> Result<Started, BuildError> {
+        #[cfg(feature = "config")]
+        self.refuse_unapplied_variables(settings)?;
+
         let scheme = self.likely_scheme();
         #[cfg(feature = "redis")]
         self.refuse_omitted_database()?;

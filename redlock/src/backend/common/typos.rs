@@ -1,5 +1,7 @@
 //! Cleans up values that users have typed, and explains mistakes that are hard to spot.
 
+use unicode_normalization::UnicodeNormalization as _;
+
 /// The error message for a list of addresses where a single address was expected.
 pub(crate) const SEVERAL: &str = "it looks like several addresses; write [\"A\", \"B\"] in a file, A,B in a variable or option, and \
      `list.split(',')` in a program";
@@ -27,8 +29,22 @@ pub(crate) fn without_last_comma<T: AsRef<str>>(items: impl IntoIterator<Item = 
     items
 }
 
-/// Describes the character that `c` is easily mistaken for.
-fn looks_like(c: char) -> Option<&'static str> {
+/// Describes the ASCII text that `c` is easily mistaken for.
+pub(crate) fn looks_like(c: char) -> Option<String> {
+    if c.is_ascii() {
+        return None;
+    }
+    if let Some(name) = resembled_mark(c) {
+        return Some(name.to_owned());
+    }
+
+    // This covers full-width and mathematical letters and digits, and ligatures.
+    let normalised: String = c.nfkc().collect();
+    normalised.is_ascii().then(|| format!("{normalised:?}"))
+}
+
+/// Names the punctuation mark that `c` resembles. Normalisation leaves most of these unchanged.
+fn resembled_mark(c: char) -> Option<&'static str> {
     Some(match c {
         '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{2033}' | '\u{ff02}' => "the quotation mark \"",
         '\u{2018}'..='\u{201b}' | '\u{2032}' | '\u{ff07}' => "the quotation mark '",

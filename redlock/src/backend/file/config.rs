@@ -1,7 +1,5 @@
 //! The configuration of the file backend.
 
-#[cfg(feature = "config")]
-use std::path::Path;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +12,7 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileConfig {
     pub(crate) directory: PathBuf,
-    /// The directory as the user wrote it, without the folder of the configuration file.
+    /// The directory as the user wrote it.
     pub(crate) given_directory: PathBuf,
     prefix: String,
     /// Overrides the detected boot id and time namespace, for tests.
@@ -184,12 +182,6 @@ impl FileConfig {
 
     pub(super) fn given_machine(&self) -> Option<&Machine> {
         self.machine.as_ref()
-    }
-
-    /// Resolves a relative directory against `folder`.
-    #[cfg(feature = "config")]
-    pub(crate) fn in_folder(self, folder: &Path) -> Self {
-        Self { directory: folder.join(&self.directory), ..self }
     }
 }
 

@@ -332,6 +332,15 @@ impl RedisConfig {
         matches!(self.topology, Topology::Cluster { .. })
     }
 
+    /// The name by which the sentinels know the master.
+    #[cfg(feature = "config")]
+    pub(crate) fn master_name(&self) -> Option<&str> {
+        match &self.topology {
+            Topology::Sentinel { master_name, .. } => Some(master_name),
+            Topology::Fixed | Topology::Cluster { .. } => None,
+        }
+    }
+
     /// The number of the database.
     pub(super) fn database(&self) -> u32 {
         self.db.unwrap_or(0)

@@ -74,12 +74,13 @@ pub(super) fn set_ca_file(
 ) -> Result<(), ConfigError> {
     let Some(path) = non_empty(lookup(CA_FILE)) else { return Ok(()) };
     let nodes = config.nodes.len();
-    let servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
+    let remote = config.nodes.iter_mut().filter(|node| node.is_remote());
+    let servers: Vec<_> = remote.filter_map(NodeConfig::access_mut).collect();
     let with_tls = servers.iter().filter(|server| server.tls.is_some()).count();
-    let without_server = nodes - servers.len();
+    let local = nodes - servers.len();
 
     // The builder refuses the servers that stay without TLS.
-    if with_tls == 0 || with_tls + without_server != list.matches("://").count() {
+    if with_tls == 0 || with_tls + local != list.matches("://").count() {
         return Ok(());
     }
 

@@ -40,7 +40,7 @@ fn every_table_has_the_restart_guard() {
     for backend in Backend::ALL {
         let place = match backend {
             Backend::Redlock => "nodes = ['a']",
-            Backend::File => "directory = 'a'",
+            Backend::File => "directory = '/a'",
             _ => "",
         };
 

@@ -12,12 +12,12 @@ fn file(text: &str, origin: &str) -> FileConfig {
 }
 
 #[test]
-fn directory_is_relative_to_the_configuration_file() {
+fn directory_must_be_absolute() {
     let text = "[lock.file]\ndirectory = '/run/lock/orders'\nprefix = 'a'";
     assert_eq!(file(text, "/etc/app/etc.toml"), FileConfig::new("/run/lock/orders").prefix("a"));
-    let text = "[lock.file]\ndirectory = 'locks'\nprefix = ''\nexpiration = '5s'";
-    assert_eq!(file(text, "/etc/app/etc.toml").directory, Path::new("/etc/app/locks"));
-    assert_eq!(file(text, "etc.toml"), FileConfig::new("locks").prefix(""));
+
+    let error = load("[lock.file]\ndirectory = 'locks'\nprefix = ''").unwrap_err();
+    assert_eq!((error.kind(), error.key()), (ConfigErrorKind::InvalidValue, Some("directory")));
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn directory_is_required() {
         );
     }
 
-    let long = load(&format!("[lock.file]\ndirectory = 'a'\nprefix = '{}'", "a".repeat(401))).unwrap_err();
+    let long = load(&format!("[lock.file]\ndirectory = '/a'\nprefix = '{}'", "a".repeat(401))).unwrap_err();
     assert_eq!((long.kind(), long.line()), (ConfigErrorKind::InvalidValue, Some(3)), "{long}");
 
     let error = load("[lock.file]\ndirectory = 3").unwrap_err();

@@ -80,9 +80,13 @@ fn a_prefix_that_is_too_long_for_redis_is_refused() {
 
 #[test]
 fn a_table_for_one_store_needs_a_prefix() {
-    for text in
-        ["[lock.redis]", "[lock.memcache]", "[lock.etcd]", "[lock.zookeeper]", "[lock.file]\ndirectory = 'a'"]
-    {
+    for text in [
+        "[lock.redis]",
+        "[lock.memcache]",
+        "[lock.etcd]",
+        "[lock.zookeeper]",
+        "[lock.file]\ndirectory = '/a'",
+    ] {
         let error = load(text).unwrap_err();
 
         assert_eq!((error.kind(), error.key()), (ConfigErrorKind::Incomplete, Some("prefix")), "{text}");
