@@ -118,6 +118,7 @@
 //! | Every read shares a node with every earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority`, `scenarios::record_on_slowest` |
 //! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone`, `scenarios::period_forgotten` |
 //! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter`, `scenarios::record_on_minority` |
+//! | No period starts on nodes that all lose their records in one restart or reboot | `period::total_loss` | | `records_are_lost_only_if_one_event_erases_every_copy` |
 //! | A holder gives back only its own period | `period::cancellation`, `period::is_outranked` | | `cancellation_ends_only_its_own_start` |
 //! | A late success never replaces the record of a later holder | `Reading::start`, `period::confirms_success` | | `success_is_confirmed_by_its_own_record_or_a_later_one` |
 //! | **revoke** | | | |
