@@ -203,7 +203,8 @@ protections! {
     query_sets,
     /// A change of the node set copies the period records of all prefixes.
     copy_all_periods,
-    /// A client leaves a server when its host name has moved to another one.
+    /// A client leaves a server when its host name, or the proxy of its only node, leads to another
+    /// one.
     moved_name,
     /// A holder gives up its locks before a quarantine ends that a smaller `maxExpiration` has made
     /// too short.

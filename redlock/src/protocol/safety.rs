@@ -174,7 +174,7 @@
 //! | `backend/redis/codec/scripts`, `backend/redis/transport/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | | |
 //! | `backend/redis/session/marker.rs` | A marker is valid only with both ids of the server, which detects a restart. A counter bound from plain reads is at least that of `probe.lua`, and needs the same marker before and after them | | |
 //! | `backend/redis/session/aof.rs`, `backend/redis/codec/scripts/sign.lua` | Only with `trustAof`: only a durable process gets a valid signature, and only in its AOF. I/O threads are durable only on measured versions | | |
-//! | `backend/redis/node/restart_guard.rs`, `backend/redis/session/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` | `scenarios::flush` |
+//! | `backend/redis/node/restart_guard.rs`, `backend/redis/session/carry_over.rs` | A node grants only with the marker that the client has judged. A marker with an outdated replication id counts only after a check for lost data | `marker_check`, `quarantine_from_marker` | `scenarios::flush` |
 //! | `backend/redis/codec/call_id.rs`, `backend/redis/transport/connection/matching.rs`, `backend/redis/codec/scripts/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` | `scenarios::repeated_reply` |
 //! | `backend/redis/transport/connection.rs`, `backend/redis/transport/connection`, `backend/redis/codec/reply.rs`, `backend/redis/node/outcome.rs`, `backend/redis/node/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | | |
 //! | `backend/redis/node/noscript_retry.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
@@ -182,7 +182,7 @@
 //! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
 //! | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | Only with Sentinel or Cluster: a new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
 //! | `backend/common/dial/other_addresses.rs`, `backend/redis/node/address_check.rs` | The first connection compares the masters at all addresses of its host name. The tests `connecting::shared_names` show it | | |
-//! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
+//! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved. With only one node, it also leaves a server that new connections do not reach. The tests `connecting::proxies` show that | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
 //!
