@@ -280,3 +280,48 @@ fn shared_and_lasting_directories_keep_the_guard() {
         assert_eq!((&*ran.stdout, &*ran.stderr), ("ran\n", ""), "{script}");
     }
 }
+
+/// Runs a script as the first process of a machine with an empty `/run`. `job` takes a lock in a
+/// directory, and `service` does so after these mounts, which only it sees.
+fn in_machine_with_services(script: &str) -> Finished {
+    // The program stays open, because it may lie below /tmp.
+    let script = format!(
+        r#"exec 3<"$0"; mount -t tmpfs none /run
+        job() {{ /proc/self/fd/3 run -w 20 --nodes file://$1 a echo ran; }}
+        service() {{ unshare --mount sh -ec "$1; exec /proc/self/fd/3 run -w 20 --nodes file://$2 a echo ran"; }}
+        {script}
+        exit"#
+    );
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", &script]);
+    finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
+}
+
+#[test]
+fn disconnected_tmp_is_refused_in_pid_namespace() {
+    let folders = "mkdir /run/own; mount -t tmpfs none /run/own; mkdir /run/own/tmp /run/own/var-tmp
+        mount --bind /run/own/tmp /tmp; mount --bind /run/own/var-tmp /var/tmp; umount /run/own";
+
+    for script in [
+        "service 'mount -t tmpfs none /var/tmp' /var/tmp/locks",
+        "mount -t tmpfs none /tmp; service 'mount -t tmpfs none /tmp' /tmp/locks",
+        // With `PrivatePIDs`, the service is the first process itself.
+        &format!("{folders}; job /var/tmp/locks"),
+        &format!("{folders}; job /tmp/locks"),
+    ] {
+        in_machine_with_services(script).exits(78).reports("PrivateTmp").reports("stop every client");
+    }
+}
+
+#[test]
+fn shared_tmpfs_is_accepted_in_pid_namespace() {
+    for script in [
+        "mount -t tmpfs none /tmp; job /tmp/locks",
+        "mount -t tmpfs none /var/tmp; service true /var/tmp/locks",
+        "service 'mount --bind /run /var/tmp' /var/tmp/locks",
+        "service 'mount -t tmpfs none /var/tmp' /run/locks",
+    ] {
+        let ran = in_machine_with_services(script).exits(0);
+        assert_eq!((&*ran.stdout, &*ran.stderr), ("ran\n", ""), "{script}");
+    }
+}

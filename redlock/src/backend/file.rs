@@ -29,9 +29,9 @@
 //!
 //! Choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when
 //! no holder is left. systemd removes a user's files in `/dev/shm` and `/run/user` when they log
-//! out, and `PrivateTmp=yes` gives a service its own `/tmp` and `/var/tmp`. Such directories are
-//! refused while the restart guard is on. systemd-tmpfiles does not remove old files while a
-//! process uses the directory.
+//! out, and `PrivateTmp` or `DynamicUser` gives a service its own `/tmp` and `/var/tmp`. Such
+//! directories are refused while the restart guard is on. systemd-tmpfiles does not remove old
+//! files while a process uses the directory.
 //!
 //! A directory in memory, such as one below `/run`, loses its period records with each boot. So
 //! [`once_per`](crate::Lock::once_per) is refused there.

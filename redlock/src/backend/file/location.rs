@@ -3,6 +3,9 @@
 //! The restart guard only stops clients that had the old directory open. It cannot help if the
 //! directory is routinely removed, or if other processes find another one at the same path.
 
+#[cfg(target_os = "linux")]
+mod private_tmp;
+
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -12,6 +15,8 @@ use rustix::process::geteuid;
 
 use crate::backend::common::failure::lacks_descriptors;
 use crate::node::GuardGap;
+#[cfg(target_os = "linux")]
+use private_tmp::contains as is_in_private_tmp;
 
 /// User ids below this belong to system accounts, whose files logind does not remove.
 const MIN_LOGIN_UID: u32 = 1_000;
@@ -72,34 +77,10 @@ fn is_cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> bool {
     has_logind && user >= MIN_LOGIN_UID && path.starts_with("/dev/shm")
 }
 
-/// Whether the folder is on a mount that systemd has made for one service's `PrivateTmp`.
-#[cfg(target_os = "linux")]
-fn is_in_private_tmp(folder: &Path) -> io::Result<bool> {
-    use std::os::fd::AsRawFd as _;
-
-    use rustix::fs::{Mode, OFlags, open};
-
-    // Ask the kernel for the mount, because the table also lists mounts that others hide.
-    let opened = open(folder, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-    let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", opened.as_raw_fd()))?;
-    let Some(id) = info.lines().find_map(|line| line.strip_prefix("mnt_id:")) else { return Ok(false) };
-
-    let table = fs::read("/proc/self/mountinfo")?;
-    let table = String::from_utf8_lossy(&table);
-    Ok(root_of_mount(&table, id.trim()).is_some_and(|root| root.contains("/systemd-private-")))
-}
-
 #[cfg(not(target_os = "linux"))]
 #[allow(clippy::unnecessary_wraps, reason = "it can fail on Linux")]
 fn is_in_private_tmp(_folder: &Path) -> io::Result<bool> {
     Ok(false)
-}
-
-/// The folder of its file system that a mount shows. `table` is `mountinfo` in proc(5).
-#[cfg(target_os = "linux")]
-fn root_of_mount<'a>(table: &'a str, id: &str) -> Option<&'a str> {
-    let line = table.lines().find(|line| line.split(' ').next() == Some(id))?;
-    line.split(' ').nth(3)
 }
 
 #[cfg(test)]
