@@ -40,10 +40,10 @@ use crate::telemetry::{TelemetryArgs, warnings};
 /// With --takeover-delay, the lock is then left to expire.
 ///
 /// If the command exits and leaves processes running, they have --grace to exit too. After that
-/// they are stopped, and the lock is released. If any process needs SIGKILL, an exit code of 0
-/// becomes 137. With --close leftover processes keep running, and the lock is released immediately.
-/// If redlock itself is killed, so are the command and everything it started (on macOS, except
-/// daemons).
+/// they are stopped, and the lock is released. An exit code of 0 then becomes 143, unless they were
+/// daemons. If any process needs SIGKILL, it becomes 137. With --close leftover processes keep
+/// running, and the lock is released immediately. If redlock itself is killed, so are the command
+/// and everything it started (on macOS, except daemons).
 ///
 /// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`.
 /// There is no time limit unless you pass --stop-timeout. These signals cancel a wait for the lock,
@@ -176,8 +176,9 @@ pub(crate) struct Args {
     shell: Option<OsString>,
     /// The name of the lock
     ///
-    /// Names are compared as text. A name is refused if it begins with ./ or ../, or has a line
-    /// break, surrounding white space or quotes, or a variable that was not expanded.
+    /// Names are compared as text. A name is refused if it is the relative path of a program, such
+    /// as ./backup. Unless it is the path of another file, it must not have a line break,
+    /// surrounding white space or quotes, full-width letters, or a variable that was not expanded.
     #[arg(value_name = "NAME")]
     name: OsString,
     /// The command and its arguments
