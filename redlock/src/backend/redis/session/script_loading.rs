@@ -37,7 +37,7 @@ const ECHO: &str = include_str!("../codec/scripts/echo.lua");
 /// A hash that identifies this build's scripts without having to render them. The crate's version
 /// is not enough, because different builds from git can share it. After a script has changed, the
 /// test `revision_matches_the_scripts` prints the new value.
-const REVISION: &str = "ca1bdd85b751502d6d9b89e3a32797b8923cf5a2";
+const REVISION: &str = "41be1b51aa000c7e1c7f7957d9a141082c367776";
 
 /// How a session setup makes sure that the server has the scripts.
 ///
