@@ -7,6 +7,7 @@ mod announced;
 mod clocks;
 mod cluster;
 mod disagreement;
+mod discovery;
 mod forming;
 mod isolation;
 mod migration;

@@ -240,6 +240,20 @@ pub(crate) fn is_at_least(version: &str, minimum: (u32, u32)) -> bool {
     }
 }
 
+/// Whether this process has ever received data from a master, by its `INFO all`. `None` if that is
+/// unknown: Redis 6 does not count those bytes, and `CONFIG RESETSTAT` clears the count.
+pub(crate) fn has_replicated(info: &str) -> Option<bool> {
+    if field(info, "total_net_repl_input_bytes")? != "0" {
+        return Some(true);
+    }
+    if were_statistics_reset(info) { None } else { Some(false) }
+}
+
+/// `CONFIG RESETSTAT` is counted after it has run, so it always leaves its own entry.
+pub(crate) fn were_statistics_reset(info: &str) -> bool {
+    field(info, "cmdstat_config|resetstat").is_some_and(|counts| !counts.starts_with("calls=0,"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

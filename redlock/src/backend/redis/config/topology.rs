@@ -22,6 +22,11 @@ impl Topology {
         matches!(self, Self::Sentinel { .. })
     }
 
+    /// The listed sentinels.
+    pub(crate) fn sentinels(&self) -> &[Endpoint] {
+        if let Self::Sentinel { sentinels, .. } = self { sentinels } else { &[] }
+    }
+
     /// The sentinels or seeds that are given as a host name rather than an IP address.
     pub(crate) fn named_hosts(&self) -> impl Iterator<Item = &Endpoint> {
         let hosts = match self {

@@ -42,12 +42,19 @@ pub(super) async fn choose(
     let chosen_at = state.env.now();
     let mut replies = query_all(state, master_name, sentinels, true, WaitFor::Majority(None)).await;
     leave_out_strays(state, sentinels, &mut replies);
-    if replies.namings.is_empty() {
-        return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
-    }
 
-    let (master, aliases, replaced) = match replies.named_by_majority().or_else(|| replies.undisputed()) {
+    let named = match replies.named_by_majority().or_else(|| replies.undisputed()) {
+        Some(named) => Some(replies.master_in_group_of(&named).unwrap_or(named)),
+        None if replies.namings.is_empty() => {
+            state.failover.current().and_then(|current| replies.master_in_group_of(&current))
+        }
+        None => None,
+    };
+    let (master, aliases, replaced) = match named {
         Some(master) => (master, Vec::new(), Vec::new()),
+        None if replies.namings.is_empty() => {
+            return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
+        }
         None => {
             let comparison = Box::pin(Comparison::run(state, master_name, sentinels, &replies)).await;
             let chosen = comparison.chosen(sentinels)?;
@@ -62,11 +69,14 @@ pub(super) async fn choose(
 
     // Leave out masters that are known to have been replaced, which only outdated sentinels still
     // name. If such a server became a suspect, it would look like a promoted replica.
-    let mut replicas: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
+    let mut replicas: Vec<_> =
+        replies.ballots_for(&master).flat_map(|ballot| ballot.replicas.clone()).collect();
+    let dissenting = replies.namings.into_iter().filter(|naming| naming.master != master);
+    replicas.extend(dissenting.flat_map(|naming| naming.replicas));
     replicas.retain(|replica| !replaced.contains(&replica.address));
     state.failover.follow(&master, replicas);
     let addresses = [vec![master.clone()], aliases].concat();
-    state.failover.succession().evidence.follow(addresses, sentinels.len(), chosen_at);
+    state.failover.succession().evidence.follow(addresses, chosen_at);
     state.failover.master().identity.descriptions = descriptions;
     Ok(master)
 }
@@ -92,7 +102,7 @@ pub(super) async fn until_contradicted(
     loop {
         dissent.seen.notified().await;
 
-        let mut replies = query_all(state, master_name, sentinels, true, WaitFor::All(None)).await;
+        let mut replies = query_all(state, master_name, sentinels, true, WaitFor::Listed(None)).await;
         leave_out_strays(state, sentinels, &mut replies);
         if replies.undisputed().is_some() {
             continue;
@@ -245,7 +255,8 @@ mod tests {
         }
 
         async fn compare(&self) {
-            let mut replies = query_all(&self.state, "main", &self.addresses, true, WaitFor::All(None)).await;
+            let mut replies =
+                query_all(&self.state, "main", &self.addresses, true, WaitFor::Listed(None)).await;
             leave_out_strays(&self.state, &self.addresses, &mut replies);
             Comparison::run(&self.state, "main", &self.addresses, &replies).await;
         }

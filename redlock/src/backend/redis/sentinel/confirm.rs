@@ -351,12 +351,9 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
     state.failover.warnings.resolve(|cause| cause.detached_replica().is_some_and(is_listed));
 
     let listing = Listing { requested_at, replicas };
-    state.failover.succession().evidence.record_listing(&listing, offset);
-    if state.failover.misses_replica() {
-        state.failover.lookup_due.notify_one();
-    }
-
     let now = state.env.now();
+    succession::record_listing(state, &session, &listing, offset, now);
+
     let mut master = state.failover.master();
     master.replication_id = replication_id;
     master.predecessor_id = predecessor_id;
@@ -405,7 +402,7 @@ fn conclude(
         && let Some(proof) = checked.grant.proof
         && !succession::prove(state, proof.as_of)
     {
-        return (state.env.now() >= proof.give_up_at).then(|| Err(succession::refusal()));
+        return (state.env.now() >= proof.give_up_at).then(|| Err(succession::refusal(state)));
     }
 
     match decision {

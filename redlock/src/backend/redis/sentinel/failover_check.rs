@@ -12,7 +12,7 @@ use futures::future::{join, join_all};
 use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
-use super::{WaitFor, identity, query_all};
+use super::{Replies, WaitFor, count_processes, identity, query_all, succession};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
@@ -34,9 +34,10 @@ const ALLOW_ACCESS: &str = "if it is running, let every client connect and log i
 pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<Finding> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
 
-    // With the restart guard, the client stops an isolated master by itself. But a single address
-    // may lead to whichever sentinel is on the same side.
-    let needs_limit = locks.quarantine.is_zero() || sentinels.len() == 1;
+    // With the restart guard, the client stops an isolated master by itself. But that needs the
+    // number of sentinels, because a single address may lead to whichever is on the same side.
+    let is_uncounted = sentinels.len() == 1 && state.failover.succession().evidence.reported_sentinels() == 0;
+    let needs_limit = locks.quarantine.is_zero() || is_uncounted;
     let (replies, master) = join(
         query_all(state, master_name, sentinels, true, WaitFor::All(None)),
         read_master(state, needs_limit),
@@ -51,6 +52,7 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
                 .with_advice(ALLOW_ACCESS),
         );
     }
+    findings.extend(missing_sentinels(state, &replies));
 
     // Combine both lists of replicas. Sentinels take some seconds to discover a new replica, and
     // the master forgets one that has disconnected.
@@ -66,6 +68,22 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
 
     findings.extend(check_replicas(state, master_name, replicas, &monitored).await);
     findings
+}
+
+/// The finding for sentinels that the client does not reach, beyond the listed ones that have
+/// findings of their own.
+fn missing_sentinels(state: &NodeState, replies: &Replies) -> Option<Finding> {
+    let reached = count_processes(replies.ballots.iter());
+    let size = replies.group_size;
+    if reached + replies.rest.failed.len() + replies.rest.unknown.len() >= size {
+        return None;
+    }
+
+    let mut what = format!("can tell only {reached} of the {size} sentinels apart");
+    for (sentinel, failure) in &replies.others.failed {
+        what += &format!("; {sentinel}: {failure}");
+    }
+    Some(Code::SentinelDown.warning(what).with_advice(succession::how_to_reach_sentinels(state)))
 }
 
 /// Reads the master's replicas and its write limit if that is needed. Returns `None` if the master

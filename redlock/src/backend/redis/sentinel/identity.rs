@@ -13,7 +13,7 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::reply::{self, value_of};
-use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::codec::server_info::has_replicated;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Instant;
@@ -233,8 +233,8 @@ pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<Finding> 
 /// Whether the server reports that it has received no replication stream. A former history alone
 /// does not prove a promotion, because a master that had a backup keeps one over a restart.
 async fn has_never_replicated(state: &NodeState, session: &Session) -> bool {
-    let stats = state.dialer.timed("INFO", read_info(&session.connection, vec!["stats".into()])).await;
-    stats.is_ok_and(|stats| field(&stats, "total_net_repl_input_bytes") == Some("0"))
+    let stats = state.dialer.timed("INFO", read_info(&session.connection, vec!["all".into()])).await;
+    stats.is_ok_and(|stats| has_replicated(&stats) == Some(false))
 }
 
 /// Asks every sentinel, and records the verdict. If none names this address now, the earlier
@@ -244,7 +244,7 @@ async fn hear_all(state: &NodeState, session: &Session, hearing: Hearing) -> Rec
         return Recognition::Unconfirmed;
     };
     let limit = (hearing == Hearing::Brief).then(|| state.config.access.reply_timeout(MIN_HEARING));
-    let replies = query_all(state, master_name, sentinels, true, WaitFor::All(limit)).await;
+    let replies = query_all(state, master_name, sentinels, true, WaitFor::Listed(limit)).await;
 
     // A brief hearing can miss slow sentinels that have replied before.
     let known = state.failover.master().identity.descriptions.len();

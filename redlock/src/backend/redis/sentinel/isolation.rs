@@ -1,6 +1,6 @@
 //! Checks that the locks of an isolated master expire before its successor starts granting locks.
 //! This matters only where [`succession`](super::succession) cannot stop that master: without the
-//! restart guard, or with a single sentinel in the list.
+//! restart guard, or with a single address whose sentinels do not report their number.
 //!
 //! A master that is cut off from its replicas keeps renewing locks for `min-replicas-max-lag`, and
 //! the last renewal is valid for one TTL. Its successor is promoted after

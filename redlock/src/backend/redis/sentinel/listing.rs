@@ -29,7 +29,7 @@ pub(super) struct MasterInfo {
 }
 
 /// An entry in a reply to `SENTINEL REPLICAS`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct MonitoredReplica {
     pub(super) address: Endpoint,
     /// Whether this sentinel is leading a failover and has chosen this replica for promotion.
@@ -40,6 +40,8 @@ pub(super) struct MonitoredReplica {
     pub(super) silence: Duration,
     /// This sentinel's `down-after-milliseconds`, which a replica inherits from its master.
     pub(super) down_after: Option<Duration>,
+    /// The time since this sentinel last saw it as a master, or began to monitor it.
+    pub(super) replica_for: Option<Duration>,
 }
 
 pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> Result<String, Failure> {
@@ -94,12 +96,16 @@ impl MonitoredReplica {
         // empty until it replies.
         let has_replied = value("runid") != Some("");
 
+        let role_age = number(value("role-reported-time")).map(Duration::from_millis);
+        let is_master = value("role-reported") == Some("master");
+
         Some(Self {
             address: endpoint(value("ip"), value("port"))?,
             is_promoted: has_flag("promoted"),
             is_eligible: has_replied && !has_flag("s_down"),
             silence: Duration::from_millis(number(value("last-ping-sent")).unwrap_or(0)),
             down_after: number(value("down-after-milliseconds")).map(Duration::from_millis),
+            replica_for: if is_master { Some(Duration::ZERO) } else { role_age },
         })
     }
 }

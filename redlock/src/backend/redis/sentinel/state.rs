@@ -10,6 +10,7 @@ use super::confirm::Checks;
 use super::identity::MasterIdentity;
 use super::listing::MonitoredReplica;
 use super::releases::NewReleases;
+use super::roster::Roster;
 use super::warnings::Warnings;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::forming::Forming;
@@ -33,6 +34,8 @@ pub(crate) struct FailoverState {
     pub(super) proof_due: Notify,
     /// Notified when the master does not list a known replica, at least not by that address.
     pub(super) lookup_due: Notify,
+    /// Notified when a replica counts only if the servers say how long it has been attached.
+    pub(super) tenure_due: Notify,
     /// Notified when there is a new suspect to query.
     pub(super) inquiry_due: Notify,
     /// Notified when a failover is suspected, so the sentinels may soon name another master.
@@ -44,6 +47,24 @@ pub(super) struct SuccessionState {
     pub(super) evidence: Succession<Endpoint>,
     /// The latest instant for which a lock has needed proof.
     pub(super) needed: Instant,
+    pub(super) roster: Roster,
+}
+
+impl SuccessionState {
+    /// The addresses to query besides the `listed` ones.
+    pub(super) fn other_sentinels(&self, listed: &[Endpoint]) -> Vec<Endpoint> {
+        self.roster.others(listed, self.evidence.reported_sentinels())
+    }
+
+    pub(super) fn wants_peers(&self, listed: &[Endpoint]) -> bool {
+        self.roster.wants_peers(listed, self.evidence.reported_sentinels())
+    }
+
+    /// Records which process has replied at one of the `listed` addresses.
+    pub(super) fn record_reply(&mut self, listed: &[Endpoint], sentinel: &Endpoint, process: String) {
+        self.roster.record_reply(sentinel, process);
+        self.evidence.record_listed_sentinels(self.roster.count(listed));
+    }
 }
 
 /// What we have learned since the sentinels last named a master.
@@ -65,6 +86,9 @@ pub(super) struct Master {
     /// The replication id of the previous master, which this one replaced.
     pub(super) predecessor_id: String,
     pub(super) replicas: ReplicaSet<Endpoint>,
+    /// The unlisted sentinels that are asked about the suspects. Their reports are kept by position,
+    /// so none is removed while there is a suspect.
+    pub(super) other_sentinels: Vec<Endpoint>,
     /// Whether the master has refused `WAIT` since that connection attempt.
     pub(super) refuses_wait: bool,
     /// Whether the master was [isolated](super::listing::MasterInfo::is_isolated) when we last
@@ -79,6 +103,11 @@ impl FailoverState {
 
     pub(super) fn succession(&self) -> MutexGuard<'_, SuccessionState> {
         lock(&self.succession)
+    }
+
+    /// The address of the master that the client follows.
+    pub(super) fn current(&self) -> Option<Endpoint> {
+        self.master().address.clone()
     }
 
     /// Whether the master's latest list lacks a known replica.
@@ -136,6 +165,7 @@ mod tests {
             is_eligible: true,
             silence: Duration::ZERO,
             down_after: None,
+            replica_for: None,
         };
         let promoted = MonitoredReplica {
             address: local(2),
@@ -143,6 +173,7 @@ mod tests {
             is_eligible: false,
             silence: MAX_TTL,
             down_after: None,
+            replica_for: None,
         };
 
         for replica in [eligible, promoted] {
@@ -168,6 +199,7 @@ mod tests {
             is_eligible: false,
             silence: MAX_TTL,
             down_after: None,
+            replica_for: None,
         };
         state.follow(&local(1), vec![named]);
 

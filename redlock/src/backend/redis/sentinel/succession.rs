@@ -13,11 +13,12 @@ use super::{WaitFor, query_all, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
-use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Instant;
 use crate::node::{Cause, NodeErrorKind};
+use crate::protocol::safety::failover::Listing;
 
-/// The pause after a round in which no majority has named the master.
+/// The pause after a round in which too few sentinels have named the master.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The pause between two lookups of the replicas' names.
 const LOOKUP_PAUSE: Duration = Duration::from_secs(10);
@@ -40,6 +41,36 @@ pub(super) fn prove(state: &NodeState, needed: Instant) -> bool {
     false
 }
 
+/// Records the master's replicas and offset, and asks for whatever keeps them from counting.
+pub(super) fn record_listing(
+    state: &NodeState,
+    session: &Session,
+    listing: &Listing<Endpoint>,
+    offset: u64,
+    now: Instant,
+) {
+    let max_ttl = max_ttl(session).unwrap_or(Duration::MAX);
+    state.failover.succession().evidence.record_listing(listing, offset, max_ttl, now);
+
+    if state.failover.misses_replica() {
+        state.failover.lookup_due.notify_one();
+    } else if !unwatched_replicas(state, session).is_empty() {
+        state.failover.tenure_due.notify_one();
+    }
+}
+
+/// The replicas that count only if the servers say how long they have been attached.
+pub(super) fn unwatched_replicas(state: &NodeState, session: &Session) -> Vec<Endpoint> {
+    let Some(max_ttl) = max_ttl(session) else { return Vec::new() };
+    let now = state.env.now();
+    state.failover.succession().evidence.unwatched_replicas(max_ttl, now)
+}
+
+/// `None` without a marker. No lock needs a proof then.
+fn max_ttl(session: &Session) -> Option<Duration> {
+    Some(session.marker.marker()?.node_set.max_ttl)
+}
+
 /// Fails unless this server may get a new marker. In that case, asks the sentinels again.
 pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
     if !state.config.topology.has_sentinels() {
@@ -50,18 +81,38 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
     }
 
     state.failover.proof_due.notify_one();
-    let detail = "its quarantine begins once more than half of the listed sentinels name it as the master; \
-         bring the other sentinels back, or remove those that are gone from the list";
+    let detail = format!(
+        "its quarantine begins once more than half of the sentinels name it as the master; {}",
+        how_to_reach_sentinels(state)
+    );
     Err(Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels))
 }
 
 /// The error for a grant or renewal whose proof has not arrived.
-pub(super) fn refusal() -> Failure {
-    let detail = "this master may have been replaced: not every replica is known to receive its writes, and fewer than \
-         half of the listed sentinels have confirmed it in time; bring back the sentinels, or all replicas (which \
-         needs replica-announced yes). If they \
-         are only distant, raise nodeTimeout, or keep the TTL 15 s below maxExpiration";
+pub(super) fn refusal(state: &NodeState) -> Failure {
+    let detail = format!(
+        "this master may have been replaced: fewer than half of the sentinels have confirmed it in time, and a \
+         replica is missing, unannounced or has just returned; {}. If they are only distant, raise nodeTimeout, or \
+         keep the TTL 15 s below maxExpiration",
+        how_to_reach_sentinels(state)
+    );
     Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
+}
+
+/// The advice for a client that reaches too few sentinels.
+pub(super) fn how_to_reach_sentinels(state: &NodeState) -> String {
+    let succession = state.failover.succession();
+    let size = succession.evidence.sentinels();
+    if succession.roster.count(state.config.topology.sentinels()) >= size {
+        return "bring the sentinels back, or remove those that are gone from addrs and run SENTINEL RESET on the others"
+            .to_owned();
+    }
+
+    format!(
+        "there are {size} sentinels, so list each in addrs, or allow +info +sentinel|sentinels +sentinel|myid on \
+         them and let clients reach the addresses that they announce. If some are gone, run SENTINEL RESET on the \
+         others"
+    )
 }
 
 /// Asks all sentinels whenever evidence is missing. Completes if most of them name another master
@@ -80,12 +131,12 @@ pub(super) async fn ask_on_demand(
         }
 
         let wait = WaitFor::Proof(needed, query_timeout(state));
-        match query_all(state, master_name, sentinels, false, wait).await.named_by_majority() {
-            Some(master) if master == *current => {}
-            Some(successor) => return successor,
-            // Half of the sentinels are enough for a proof.
-            None if has_enough_evidence(state, needed) => {}
-            None => sleep(&*state.env, RETRY_PAUSE).await,
+        let replies = query_all(state, master_name, sentinels, false, wait).await;
+        if let Some(successor) = replies.successor_of(current) {
+            return successor;
+        }
+        if !has_enough_evidence(state, needed) {
+            sleep(&*state.env, RETRY_PAUSE).await;
         }
     }
 }

@@ -8,12 +8,13 @@ use futures::future::{BoxFuture, join, join_all, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
+use super::roster::MAX_OTHERS;
 use super::warnings::{Risk, warn_until_resolved};
-use super::{SentinelReply, poll_pause, query_one, query_timeout};
+use super::{Query, SentinelReply, poll_pause, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
-use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::codec::server_info::{field, has_replicated};
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
@@ -47,6 +48,7 @@ pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> ! {
 async fn run_round(state: &NodeState, master: &Endpoint) {
     let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
+        state.failover.master().other_sentinels.clear();
         return pending().await;
     }
 
@@ -75,10 +77,13 @@ pub(super) fn query_sentinels<'a>(
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return };
+        let sentinels = with_other_sentinels(state, sentinels);
 
+        let round_at = state.env.now();
         let mut queries = FuturesUnordered::new();
         for (index, sentinel) in sentinels.iter().enumerate() {
-            let query = within_running_time(state, query_one(state, master_name, sentinel, true));
+            let query = Query { state, master_name, sentinel, with_details: true, round_at }.run();
+            let query = within_running_time(state, query);
             queries.push(async move { (index, query.await) });
         }
 
@@ -97,6 +102,19 @@ pub(super) fn query_sentinels<'a>(
             }
         }
     })
+}
+
+/// Appends the unlisted sentinels to the `listed` ones, because any of them may lead a failover.
+fn with_other_sentinels(state: &NodeState, listed: &[Endpoint]) -> Vec<Endpoint> {
+    let others = state.failover.succession().other_sentinels(listed);
+
+    let known = &mut state.failover.master().other_sentinels;
+    for other in others {
+        if known.len() < MAX_OTHERS && !known.contains(&other) {
+            known.push(other);
+        }
+    }
+    [listed, known].concat()
 }
 
 /// Converts the result of a query to a sentinel into a report. `result` is `None` after a timeout.
@@ -148,7 +166,7 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
         let credentials = login::credentials(&state.dialer, &state.config.at(replica)).await?;
         let (opened, _) =
             ConnectionGuard::connect(&state.dialer, replica, vec![address], credentials.as_ref()).await?;
-        read_info(&opened.connection, Vec::new()).await
+        read_info(&opened.connection, vec!["all".into()]).await
     };
     let info = match within(&*state.env, evidence_timeout(state), query).await {
         Some(Ok(info)) => info,
@@ -178,7 +196,7 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
 /// `master_replid2`. From Redis 7.0 on, a restart from a snapshot sets that field too, so it is
 /// ignored if the process has never received data from a master.
 pub(super) fn predecessor_id(info: &str) -> Option<&str> {
-    if field(info, "total_net_repl_input_bytes") == Some("0") {
+    if has_replicated(info) == Some(false) {
         return None;
     }
     field(info, "master_replid2")
@@ -221,8 +239,11 @@ mod tests {
     fn denied_list_does_not_exclude_a_failover() {
         let master = Endpoint { host: "h".to_owned(), port: 1 };
         let suspect = Endpoint { host: "h".to_owned(), port: 2 };
-        let listed =
-            SentinelReply { master: Some(master.clone()), replicas: Some(Vec::new()), description: None };
+        let listed = SentinelReply {
+            master: Some(master.clone()),
+            replicas: Some(Vec::new()),
+            ..SentinelReply::default()
+        };
         assert_eq!(report(&listed, &master, &suspect), SentinelReport::NoFailover);
 
         let denied = SentinelReply { replicas: None, ..listed };
@@ -236,6 +257,7 @@ mod tests {
             ("role:master\r\nmaster_replid:older\r\nmaster_replid2:000", false),
             ("role:slave\r\nmaster_replid:old\r\nmaster_replid2:older", false),
             ("role:master\r\nmaster_replid2:old\r\ntotal_net_repl_input_bytes:0", false),
+            ("master_replid2:old\r\ntotal_net_repl_input_bytes:0\r\ncmdstat_config|resetstat:calls=1,", true),
         ] {
             assert_eq!(is_successor(info, "old"), expected, "{info}");
         }
@@ -257,12 +279,13 @@ mod tests {
                 is_eligible: true,
                 silence: Duration::ZERO,
                 down_after: None,
+                replica_for: None,
             });
 
             let reply = SentinelReply {
                 master: Some(local(named)),
                 replicas: Some(replicas.into()),
-                description: None,
+                ..SentinelReply::default()
             };
             assert_eq!(report(&reply, &local(1), &local(2)), expected, "{named} {promoted}");
         }

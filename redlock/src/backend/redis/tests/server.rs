@@ -98,6 +98,7 @@ impl FakeRedis {
 
     pub(crate) async fn sentinel_of(master: &Endpoint) -> Self {
         let sentinel = Self::start().await;
+        sentinel.set(&[("run_id", &sentinel.address.port.to_string())]);
         sentinel.name_master(master);
         sentinel.reply("SENTINEL replicas", "*0\r\n");
         sentinel

@@ -6,14 +6,19 @@
 //! [`Succession`] keeps the latest such instant. Either of two proofs advances it:
 //!
 //! 1. **Every known replica has acknowledged data that the master wrote after that instant.** None
-//!    of them had been promoted by then.
+//!    of them had been promoted by then. One that has been away [may not count](attachment).
 //! 2. **At least half of the sentinels have named the master after that instant.** A successor gets
 //!    its marker only once more than half have named it, and one sentinel is in both groups. A
 //!    sentinel does not return to a master that it has replaced, so it named the old one first.
+//!    Sentinels are [counted by their ids](census).
 //!
 //! Each instant is the time at which a request was sent, so late replies cannot make a proof seem
-//! newer. The type parameter `A` is the address of a server or sentinel.
+//! newer. The type parameter `A` is the address of a server.
 
+mod attachment;
+mod census;
+#[cfg(test)]
+mod model;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +27,10 @@ use std::time::Duration;
 use super::{Listing, MAX_REPLICAS};
 use crate::id::Instant;
 use crate::protections::Protections;
+pub(crate) use attachment::Tenure;
+use attachment::{Attachment, Look, MAX_UNWATCHED};
+use census::Census;
+pub(crate) use census::Naming;
 
 /// The earliest instant for which a lock needs proof, if its request was sent at `sent`. A key
 /// that outlasts `max_ttl` needs a new proof, which covers as much of it as any proof can.
@@ -32,20 +41,8 @@ pub(crate) fn proof_needed(sent: Instant, ttl: Duration, max_ttl: Duration) -> I
 /// The evidence that the master has no successor, and that it may become one itself.
 #[derive(Debug)]
 pub(crate) struct Succession<A> {
-    /// The number of sentinels in the client's list.
-    sentinels: usize,
-    /// The latest reply of each sentinel that has named a master.
-    namings: Vec<Naming<A>>,
+    census: Census<A>,
     master: Option<Master<A>>,
-}
-
-#[derive(Debug)]
-struct Naming<A> {
-    sentinel: A,
-    master: A,
-    asked_at: Instant,
-    /// The replicas that this sentinel last listed for that master, and when it was asked for them.
-    replicas: Option<(Vec<A>, Instant)>,
 }
 
 /// The master that the client follows.
@@ -65,6 +62,8 @@ struct Master<A> {
     has_sentinels_list: bool,
     /// Its replication offset at some time after this instant.
     checkpoint: Option<(u64, Instant)>,
+    /// When its latest listing was requested.
+    watched_at: Option<Instant>,
     /// Whether its latest listing lacked the acknowledgement of a replica.
     misses_replica: bool,
 }
@@ -76,11 +75,12 @@ struct Replica<A> {
     /// server in different ways.
     resolved: Vec<A>,
     listed_at: Instant,
+    attachment: Attachment,
 }
 
 impl<A> Default for Succession<A> {
     fn default() -> Self {
-        Self { sentinels: 0, namings: Vec::new(), master: None }
+        Self { census: Census::default(), master: None }
     }
 }
 
@@ -95,8 +95,18 @@ impl<A: Clone + PartialEq> Succession<A> {
     /// it was chosen. Its predecessor's clients can then get no newer proof from the others.
     pub(crate) fn may_get_marker(&self, protections: &Protections) -> bool {
         let Some(master) = &self.master else { return false };
-        let recent = self.namings_of_master().filter(|naming| naming.asked_at >= master.chosen_at);
-        recent.count() * 2 > self.sentinels || !protections.no_successor()
+        let named_at = self.census.named_by(&master.addresses, self.sentinels() / 2 + 1);
+        named_at >= Some(master.chosen_at) || !protections.no_successor()
+    }
+
+    /// The number of all sentinels.
+    pub(crate) fn sentinels(&self) -> usize {
+        self.census.size()
+    }
+
+    /// The number of sentinels by their own reports, or zero if none has reported it.
+    pub(crate) fn reported_sentinels(&self) -> usize {
+        self.census.reported
     }
 
     /// Whether only the sentinels can advance the proof, by the master's latest listing.
@@ -110,14 +120,29 @@ impl<A: Clone + PartialEq> Succession<A> {
         replicas.map(|replica| replica.address.clone()).collect()
     }
 
+    /// The replicas that do not count at `now`, only because the client has not watched them.
+    pub(crate) fn unwatched_replicas(&self, max_ttl: Duration, now: Instant) -> Vec<A> {
+        let Some(master) = &self.master else { return Vec::new() };
+        let is_unwatched = |replica: &&Replica<A>| {
+            replica.attachment.is_uncertain() && !replica.attachment.counts(now, master.proven_at, max_ttl)
+        };
+        master.replicas.iter().filter(is_unwatched).map(|replica| replica.address.clone()).collect()
+    }
+
+    /// Records the number of sentinels in the client's list. There are at least that many.
+    pub(crate) fn record_listed_sentinels(&mut self, count: usize) {
+        self.census.listed = count;
+    }
+
     /// Starts a connection to the master at these `addresses`, which the client has chosen by
-    /// asking its `sentinels` from `chosen_at` on.
-    pub(crate) fn follow(&mut self, addresses: Vec<A>, sentinels: usize, chosen_at: Instant) {
+    /// asking the sentinels from `chosen_at` on.
+    pub(crate) fn follow(&mut self, addresses: Vec<A>, chosen_at: Instant) {
         let earlier = self
             .master
             .take()
             .filter(|master| master.addresses.iter().any(|known| addresses.contains(known)));
         let proven_at = earlier.as_ref().and_then(|master| master.proven_at);
+        let watched_at = earlier.as_ref().and_then(|master| master.watched_at);
         let has_sentinels_list = earlier.as_ref().is_some_and(|master| master.has_sentinels_list);
         let replicas = earlier.map(|master| master.replicas).unwrap_or_default();
 
@@ -129,9 +154,9 @@ impl<A: Clone + PartialEq> Succession<A> {
             replicas,
             has_sentinels_list,
             checkpoint: None,
+            watched_at,
             misses_replica: false,
         });
-        self.sentinels = sentinels;
         self.adopt_lists();
         self.prove_by_sentinels();
     }
@@ -159,34 +184,35 @@ impl<A: Clone + PartialEq> Succession<A> {
         }
     }
 
-    /// Records that a sentinel has named `master`, with its `replicas` if it has listed them.
-    pub(crate) fn record_naming(
-        &mut self,
-        sentinel: &A,
-        master: &A,
-        replicas: Option<Vec<A>>,
-        asked_at: Instant,
-    ) {
-        let position = self.namings.iter().position(|naming| naming.sentinel == *sentinel);
-        if position.is_some_and(|position| self.namings[position].asked_at > asked_at) {
-            return;
+    /// Records how long a replica has followed the master, by the servers' replies to queries that
+    /// were sent at `asked_at`.
+    pub(crate) fn record_tenure(&mut self, address: &A, tenure: Tenure, asked_at: Instant) {
+        let mut replicas = self.master.iter_mut().flat_map(|master| &mut master.replicas);
+        if let Some(replica) = replicas.find(|replica| replica.address == *address) {
+            replica.attachment.vouch(tenure, asked_at);
         }
+    }
 
-        let earlier = position.map(|position| self.namings.swap_remove(position));
-        let earlier = earlier.filter(|naming| naming.master == *master).and_then(|naming| naming.replicas);
-        let replicas = replicas.map(|replicas| (replicas, asked_at)).or(earlier);
-        self.namings.push(Naming { sentinel: sentinel.clone(), master: master.clone(), asked_at, replicas });
-
+    pub(crate) fn record_naming(&mut self, naming: Naming<A>) {
+        self.census.record(naming);
         self.adopt_lists();
         self.prove_by_sentinels();
     }
 
-    /// Records the master's list of replicas, and its replication offset in the same reply.
-    pub(crate) fn record_listing(&mut self, listing: &Listing<A>, offset: u64) {
+    /// Records the master's list of replicas and its replication offset, from a reply that has
+    /// arrived `now`.
+    pub(crate) fn record_listing(
+        &mut self,
+        listing: &Listing<A>,
+        offset: u64,
+        max_ttl: Duration,
+        now: Instant,
+    ) {
         let Some(master) = &mut self.master else { return };
         for listed in &listing.replicas {
             master.remember(&listed.address, listing.requested_at);
         }
+        master.watch(listing, now);
 
         let acknowledged = master.acknowledged_by_all(listing);
         master.misses_replica = acknowledged.is_none();
@@ -194,7 +220,9 @@ impl<A: Clone + PartialEq> Succession<A> {
         // Keep a checkpoint until it is passed, because a busy master is always ahead of its
         // replicas.
         match master.checkpoint {
-            Some((passed, at)) if acknowledged > Some(passed) => master.prove(at),
+            Some((passed, at)) if acknowledged > Some(passed) => {
+                master.prove_by_replicas(listing, at, max_ttl)
+            }
             Some((pending, _)) if pending != offset => return,
             _ => {}
         }
@@ -207,13 +235,8 @@ impl<A: Clone + PartialEq> Succession<A> {
     }
 
     fn prove_by_sentinels(&mut self) {
-        let mut times: Vec<_> = self.namings_of_master().map(|naming| naming.asked_at).collect();
-        times.sort_unstable();
-
-        let half = self.sentinels.div_ceil(2).max(1);
-        if let Some(&at) = times.iter().rev().nth(half - 1)
-            && let Some(master) = &mut self.master
-        {
+        let Some(master) = &mut self.master else { return };
+        if let Some(at) = self.census.named_by(&master.addresses, self.census.size().div_ceil(2)) {
             master.prove(at);
         }
     }
@@ -223,35 +246,57 @@ impl<A: Clone + PartialEq> Succession<A> {
     fn adopt_lists(&mut self) {
         let Some(master) = &mut self.master else { return };
 
-        let namings = self.namings.iter().filter(|naming| master.addresses.contains(&naming.master));
-        let lists: Vec<_> = namings.filter_map(|naming| naming.replicas.as_ref()).collect();
+        let witnesses = self.census.naming(&master.addresses);
+        let mut lists: Vec<_> = witnesses.filter_map(|witness| witness.replicas.clone()).collect();
 
         // A replica that is in no sentinel's latest list cannot be promoted. Drop those first,
         // because a full table would have no room for the listed ones.
-        if lists.len() >= self.sentinels
-            && let Some(oldest) = lists.iter().map(|&&(_, listed_at)| listed_at).min()
-        {
+        if let Some(oldest) = self.census.listed_by_all(&master.addresses) {
+            // Any older list is from a process that has ended.
+            lists.retain(|&(_, listed_at)| listed_at >= oldest);
+
             let is_listed = |address: &A| lists.iter().any(|(replicas, _)| replicas.contains(address));
             master.replicas.retain(|replica| replica.listed_at >= oldest || is_listed(&replica.address));
         }
 
         for (replicas, listed_at) in lists {
             master.has_sentinels_list = true;
-            for replica in replicas {
-                master.remember(replica, *listed_at);
+            for replica in &replicas {
+                master.remember(replica, listed_at);
             }
         }
-    }
-
-    fn namings_of_master(&self) -> impl Iterator<Item = &Naming<A>> {
-        let addresses = self.master.as_ref().map_or(&[][..], |master| &master.addresses);
-        self.namings.iter().filter(|naming| addresses.contains(&naming.master))
     }
 }
 
 impl<A: Clone + PartialEq> Master<A> {
     fn prove(&mut self, at: Instant) {
         self.proven_at = self.proven_at.max(Some(at));
+    }
+
+    /// Advances the proof to `at`, unless a listed replica may have granted a lock that was still
+    /// valid then.
+    fn prove_by_replicas(&mut self, listing: &Listing<A>, at: Instant, max_ttl: Duration) {
+        let mut listed = self.replicas.iter().filter(|replica| replica.is_in(listing));
+        if listed.all(|replica| replica.attachment.counts(at, self.proven_at, max_ttl)) {
+            self.prove(at);
+        }
+    }
+
+    /// Compares each known replica with a listing that has arrived `now`.
+    fn watch(&mut self, listing: &Listing<A>, now: Instant) {
+        let is_recent = |at: &Instant| now.saturating_since(*at) <= MAX_UNWATCHED;
+        let look = Look {
+            received_at: now,
+            is_continuous: self.watched_at.as_ref().is_some_and(is_recent),
+            recent_proof: self.proven_at.filter(is_recent),
+        };
+        self.watched_at = Some(listing.requested_at);
+
+        for replica in &mut self.replicas {
+            let entries: Vec<_> =
+                listing.replicas.iter().filter(|listed| listed.address == replica.address).collect();
+            replica.attachment.observe(&entries, look);
+        }
     }
 
     /// Adds a listed replica. One entry beyond [`MAX_REPLICAS`] shows that there are too many.
@@ -262,7 +307,12 @@ impl<A: Clone + PartialEq> Master<A> {
         }
 
         if self.replicas.len() <= MAX_REPLICAS {
-            self.replicas.push(Replica { address: address.clone(), resolved: Vec::new(), listed_at });
+            self.replicas.push(Replica {
+                address: address.clone(),
+                resolved: Vec::new(),
+                listed_at,
+                attachment: Attachment::default(),
+            });
         }
     }
 
@@ -273,8 +323,7 @@ impl<A: Clone + PartialEq> Master<A> {
             return None;
         }
 
-        let is_listed =
-            |replica: &&Replica<A>| listing.replicas.iter().any(|listed| listed.address == replica.address);
+        let is_listed = |replica: &&Replica<A>| replica.is_in(listing);
         for replica in &self.replicas {
             // Sentinels can list the master among its own replicas, after a failover or under a
             // second name.
@@ -293,6 +342,10 @@ impl<A: Clone + PartialEq> Master<A> {
 }
 
 impl<A: PartialEq> Replica<A> {
+    fn is_in(&self, listing: &Listing<A>) -> bool {
+        listing.replicas.iter().any(|listed| listed.address == self.address)
+    }
+
     fn is_at(&self, address: &A) -> bool {
         self.address == *address || self.resolved.contains(address)
     }

@@ -222,7 +222,10 @@ fn another_sentinel_is_ignored_unless_dns_confirms_it() {
     let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, ["sentinel.test"]).unwrap();
 
     let builder = without_nodes().redis(config);
-    let stop_own = || own.server(0).kill();
+    let stop_own = || {
+        (1..3).for_each(|index| own.sentinel(index).kill());
+        own.server(0).kill();
+    };
     assert_leaves_stranger(builder, &own.sentinel_addresses(), &stranger.sentinel_addresses()[0], stop_own);
 }
 

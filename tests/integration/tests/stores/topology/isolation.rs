@@ -84,9 +84,16 @@ fn master_without_replicas_grants_nothing(redis: RedisKind) {
 fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
     let group = slow_sentinels();
 
+    // This sentinel does not reveal how many others there are.
+    group
+        .sentinel(0)
+        .command(&["ACL", "SETUSER", "blind", "on", ">pw", "+@all", "-info", "-sentinel|master"])
+        .unwrap();
+
     for (has_guard, limit) in [(false, 133_000), (true, 33_000)] {
         let first = RedisConfig::sentinel("mymaster", &group.sentinel_addresses()[..1]).unwrap();
-        let client = client(first).restart_guard(has_guard);
+        let client =
+            client(first.sentinel_username("blind").sentinel_password("pw")).restart_guard(has_guard);
         configure(&group, 30, limit - 1);
         let remedies = advised_steps(&client);
         assert_eq!(

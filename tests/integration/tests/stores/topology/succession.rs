@@ -9,12 +9,12 @@ use redlock::AcquireError;
 use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
-fn guarded(config: RedisConfig) -> Locks {
+pub(super) fn guarded(config: RedisConfig) -> Locks {
     block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).init()).unwrap()
 }
 
 #[track_caller]
-fn assert_grants_and_renews(locks: &Locks) {
+pub(super) fn assert_grants_and_renews(locks: &Locks) {
     let guard = block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap();
     block_on(guard.extend()).unwrap();
     block_on(guard.release()).unwrap();
@@ -24,13 +24,13 @@ fn kill_sentinels(group: &RedisSentinels, count: usize) {
     (0..count).for_each(|index| group.sentinel(index).kill());
 }
 
-fn kill_replicas(group: &RedisSentinels, count: usize) {
+pub(super) fn kill_replicas(group: &RedisSentinels, count: usize) {
     (1..=count).for_each(|index| group.server(index).kill());
     await_replicas(group.server(0), 2 - count);
 }
 
 /// Each query has a connection of its own.
-fn queries(sentinel: &RedisServer) -> u64 {
+pub(super) fn queries(sentinel: &RedisServer) -> u64 {
     let info = sentinel.command(&["INFO", "stats"]).unwrap();
     let (_, rest) = info.text().unwrap().split_once("total_connections_received:").unwrap();
     rest.lines().next().unwrap().trim().parse().unwrap()
@@ -92,7 +92,7 @@ fn sentinel_that_names_the_master_by_another_address_counts() {
 }
 
 #[test]
-fn half_of_the_sentinels_need_not_wait_for_the_others() {
+fn proof_does_not_wait_for_a_sentinel_that_hangs() {
     let group = slow_sentinels();
     let two = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, &group.sentinel_addresses()[..2]).unwrap();
     let locks = guarded(two);
@@ -195,6 +195,61 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
 }
 
 #[test]
+fn replica_that_has_returned_proves_nothing_until_the_sentinels_confirm_the_master() {
+    let group = slow_sentinels();
+    let master = group.server(0);
+    let running = guarded(by_sentinels(&group));
+    kill_sentinels(&group, 2);
+    assert_grants_and_renews(&running);
+
+    kill_replicas(&group, 1);
+    assert!(block_on(running.lock("meanwhile").try_acquire()).is_err());
+    group.server(1).restart().unwrap();
+    await_replicas(master, 2);
+
+    let new = block_on(patient().redis(by_sentinels(&group)).ttl(LONG).max_ttl(LONG).build()).unwrap();
+    for (locks, name) in [(&running, "a"), (&new, "b")] {
+        let error = block_on(locks.lock(name).try_acquire()).unwrap_err();
+        assert!(error.to_string().contains("may have been replaced"), "{error}");
+    }
+
+    group.sentinel(0).restart().unwrap();
+    assert_grants_and_renews(&running);
+    assert_grants_and_renews(&new);
+}
+
+#[test]
+fn new_client_asks_the_servers_how_long_the_replicas_have_been_attached() {
+    const TTL: Duration = Duration::from_secs(4);
+    let group = slow_sentinels();
+    let builder = patient().redis(by_sentinels(&group)).ttl(TTL).max_ttl(TTL);
+    drop(block_on(builder.clone().init()).unwrap());
+    kill_sentinels(&group, 2);
+
+    // Each client is too young to have watched the replicas for long enough.
+    eventually("a new client gets a lock", || {
+        let locks = block_on(builder.clone().build()).unwrap();
+        block_on(locks.lock("job").wait_at_most(TTL / 2).acquire()).is_ok()
+    });
+}
+
+#[test]
+fn promotion_is_recognised_after_the_statistics_were_reset() {
+    let group = slow_sentinels();
+    let node = connected(by_sentinels(&group));
+    let promoted = group.server(1);
+    assert!(is_granted(&acquire(&node, "a", 1)));
+    eventually("it is replicated", || promoted.lock_keys().unwrap() == ["redlock:a"]);
+
+    promoted.promote().unwrap();
+    promoted.command(&["CONFIG", "RESETSTAT"]).unwrap();
+    await_replicas(group.server(0), 1);
+
+    let error = acquire(&connected(by_sentinels(&group)), "b", 2).unwrap_err();
+    assert!(error.detail.contains("was promoted"), "{error}");
+}
+
+#[test]
 fn quarantine_begins_only_once_most_sentinels_name_the_master() {
     let group = slow_sentinels();
     kill_sentinels(&group, 2);
@@ -203,10 +258,10 @@ fn quarantine_begins_only_once_most_sentinels_name_the_master() {
 
     eventually("the error names the cause", || {
         let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-        error.to_string().contains("more than half of the listed sentinels")
+        error.to_string().contains("more than half of the sentinels")
     });
     eventually("the report names the cause", || {
-        block_on(locks.preflight()).readiness().to_string().contains("more than half of the listed sentinels")
+        block_on(locks.preflight()).readiness().to_string().contains("more than half of the sentinels")
     });
     assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
 

@@ -15,13 +15,32 @@ fn listing(millis: u64, acknowledged: &[(u8, u64)]) -> Listing<u8> {
     Listing { requested_at: at(millis), replicas: acknowledged.iter().map(listed).collect() }
 }
 
+const MAX_TTL: Duration = Duration::from_secs(30);
+
+/// Shorthands for a client with a complete list, whose replies arrive at once.
+impl Succession<u8> {
+    fn connect(&mut self, addresses: Vec<u8>, sentinels: usize, at: Instant) {
+        self.record_listed_sentinels(sentinels);
+        self.follow(addresses, at);
+    }
+
+    fn named(&mut self, sentinel: &u8, master: &u8, replicas: Option<Vec<u8>>, asked_at: Instant) {
+        let sentinel = sentinel.to_string();
+        self.record_naming(Naming { sentinel, group_size: 0, master: *master, replicas, asked_at });
+    }
+
+    fn listed(&mut self, listing: &Listing<u8>, offset: u64) {
+        self.record_listing(listing, offset, MAX_TTL, listing.requested_at);
+    }
+}
+
 /// A client that has connected at time 0, when all sentinels named the master and these replicas.
 fn connected(sentinels: u8, replicas: &[u8]) -> Succession<u8> {
     let mut client = Succession::default();
     for sentinel in 0..sentinels {
-        client.record_naming(&sentinel, &OLD, Some(replicas.to_vec()), at(0));
+        client.named(&sentinel, &OLD, Some(replicas.to_vec()), at(0));
     }
-    client.follow(vec![OLD], sentinels.into(), at(0));
+    client.connect(vec![OLD], sentinels.into(), at(0));
     client
 }
 
@@ -38,19 +57,19 @@ fn lock_needs_proof_within_the_longest_ttl_of_its_end() {
 #[test]
 fn replicas_prove_only_what_they_have_acknowledged_beyond() {
     let mut client = connected(3, &REPLICAS);
-    client.record_listing(&listing(10, &[(101, 7), (102, 7)]), 7);
-    client.record_listing(&listing(20, &[(101, 9), (102, 7)]), 9);
+    client.listed(&listing(10, &[(101, 7), (102, 7)]), 7);
+    client.listed(&listing(20, &[(101, 9), (102, 7)]), 9);
     assert!(!proves(&client, 1));
 
-    client.record_listing(&listing(30, &[(101, 9), (102, 8)]), 9);
+    client.listed(&listing(30, &[(101, 9), (102, 8)]), 9);
     assert!(proves(&client, 10) && !proves(&client, 11));
 }
 
 #[test]
 fn sentinel_that_uses_an_alias_counts_once_that_is_known() {
     let mut client = connected(3, &REPLICAS);
-    client.record_naming(&0, &OLD, None, at(10));
-    client.record_naming(&1, &ALIAS, None, at(10));
+    client.named(&0, &OLD, None, at(10));
+    client.named(&1, &ALIAS, None, at(10));
 
     client.record_aliases(&REPLICAS[0], vec![ALIAS]);
     assert!(!proves(&client, 10));
@@ -63,8 +82,8 @@ fn sentinel_that_uses_an_alias_counts_once_that_is_known() {
 fn listed_replica_is_kept_when_it_replaces_too_many_others() {
     let too_many = Vec::from_iter(0..=MAX_REPLICAS as u8);
     let mut client = connected(1, &too_many);
-    client.record_naming(&0, &OLD, Some(vec![101]), at(10));
-    client.record_listing(&listing(20, &[]), 0);
+    client.named(&0, &OLD, Some(vec![101]), at(10));
+    client.listed(&listing(20, &[]), 0);
 
     assert_eq!(client.replicas(), [101]);
     assert!(!proves(&client, 20));
@@ -74,19 +93,19 @@ fn listed_replica_is_kept_when_it_replaces_too_many_others() {
 fn replica_keeps_its_lookup_while_any_sentinel_lists_it() {
     let mut client = connected(2, &[101]);
     client.record_lookup(&101, vec![111]);
-    client.record_naming(&1, &OLD, Some(Vec::new()), at(10));
-    client.record_naming(&0, &OLD, Some(vec![101]), at(10));
+    client.named(&1, &OLD, Some(Vec::new()), at(10));
+    client.named(&0, &OLD, Some(vec![101]), at(10));
 
-    client.record_listing(&listing(20, &[(111, 7)]), 7);
-    client.record_listing(&listing(30, &[(111, 9)]), 9);
+    client.listed(&listing(20, &[(111, 7)]), 7);
+    client.listed(&listing(30, &[(111, 9)]), 9);
     assert!(proves(&client, 20));
 }
 
 #[test]
 fn list_does_not_drop_a_replica_that_the_master_had_at_the_same_time() {
     let mut client = connected(1, &[]);
-    client.record_listing(&listing(10, &[(101, 0)]), 0);
-    client.record_naming(&0, &OLD, Some(Vec::new()), at(10));
+    client.listed(&listing(10, &[(101, 0)]), 0);
+    client.named(&0, &OLD, Some(Vec::new()), at(10));
 
     assert_eq!(client.replicas(), [101]);
 }
@@ -94,7 +113,7 @@ fn list_does_not_drop_a_replica_that_the_master_had_at_the_same_time() {
 #[test]
 fn master_without_replicas_needs_no_sentinel() {
     let mut client = connected(3, &[]);
-    client.record_listing(&listing(10, &[]), 0);
+    client.listed(&listing(10, &[]), 0);
     assert!(proves(&client, 10));
 }
 
@@ -102,9 +121,9 @@ fn master_without_replicas_needs_no_sentinel() {
 fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
     for (replicas, is_proven) in [(None, false), (Some(vec![101]), false), (Some(vec![]), true)] {
         let mut client = Succession::default();
-        client.record_naming(&0, &OLD, replicas, at(0));
-        client.follow(vec![OLD], 3, at(0));
-        client.record_listing(&listing(10, &[]), 0);
+        client.named(&0, &OLD, replicas, at(0));
+        client.connect(vec![OLD], 3, at(0));
+        client.listed(&listing(10, &[]), 0);
         assert_eq!(proves(&client, 0), is_proven);
     }
 }
@@ -112,34 +131,34 @@ fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
 #[test]
 fn replica_that_has_left_counts_until_no_sentinel_lists_it() {
     let mut client = connected(3, &[]);
-    client.record_listing(&listing(10, &[(101, 0)]), 0);
+    client.listed(&listing(10, &[(101, 0)]), 0);
 
     for sentinel in 0..3 {
-        client.record_listing(&listing(20, &[]), 0);
+        client.listed(&listing(20, &[]), 0);
         assert!(client.misses_replica());
-        client.record_naming(&sentinel, &OLD, Some(Vec::new()), at(20));
+        client.named(&sentinel, &OLD, Some(Vec::new()), at(20));
     }
-    client.record_listing(&listing(30, &[]), 0);
+    client.listed(&listing(30, &[]), 0);
     assert!(!client.misses_replica() && proves(&client, 30));
 }
 
 #[test]
 fn majority_does_not_replace_a_list_of_the_replicas() {
     let mut client = Succession::default();
-    (0..3).for_each(|sentinel| client.record_naming(&sentinel, &OLD, None, at(0)));
-    client.follow(vec![OLD], 3, at(0));
-    client.record_listing(&listing(10, &[]), 0);
+    (0..3).for_each(|sentinel| client.named(&sentinel, &OLD, None, at(0)));
+    client.connect(vec![OLD], 3, at(0));
+    client.listed(&listing(10, &[]), 0);
     assert!(proves(&client, 0) && !proves(&client, 1));
 }
 
 #[test]
 fn replica_stays_known_when_its_sentinel_names_it_as_the_master() {
     let mut client = Succession::default();
-    client.record_naming(&0, &OLD, Some(vec![101]), at(0));
-    client.follow(vec![OLD], 2, at(0));
+    client.named(&0, &OLD, Some(vec![101]), at(0));
+    client.connect(vec![OLD], 2, at(0));
 
-    client.record_naming(&0, &101, Some(vec![OLD]), at(10));
-    client.record_listing(&listing(20, &[]), 0);
+    client.named(&0, &101, Some(vec![OLD]), at(10));
+    client.listed(&listing(20, &[]), 0);
     assert!(!proves(&client, 1));
 }
 
@@ -148,11 +167,11 @@ fn replica_is_recognised_under_its_host_name() {
     const NAME: u8 = 201;
     for (by_sentinels, by_master) in [(NAME, 101), (101, NAME)] {
         let mut client = connected(3, &[by_sentinels]);
-        client.record_listing(&listing(10, &[(by_master, 0)]), 0);
+        client.listed(&listing(10, &[(by_master, 0)]), 0);
         assert!(client.misses_replica());
 
         client.record_lookup(&NAME, vec![101]);
-        client.record_listing(&listing(20, &[(by_master, 1)]), 1);
+        client.listed(&listing(20, &[(by_master, 1)]), 1);
         assert!(proves(&client, 10));
     }
 }
@@ -160,31 +179,31 @@ fn replica_is_recognised_under_its_host_name() {
 #[test]
 fn sentinels_may_name_one_master_by_several_addresses() {
     let mut client = Succession::default();
-    client.record_naming(&0, &OLD, None, at(0));
-    client.record_naming(&1, &200, None, at(0));
-    client.follow(vec![OLD, 200], 2, at(0));
+    client.named(&0, &OLD, None, at(0));
+    client.named(&1, &200, None, at(0));
+    client.connect(vec![OLD, 200], 2, at(0));
     assert!(client.may_get_marker(&Protections::default()));
 }
 
 #[test]
 fn restart_of_the_master_voids_its_checkpoint_but_not_its_replicas() {
     let mut client = connected(3, &[]);
-    client.record_listing(&listing(10, &[(101, 0)]), 5);
-    client.follow(vec![OLD], 3, at(20));
+    client.listed(&listing(10, &[(101, 0)]), 5);
+    client.connect(vec![OLD], 3, at(20));
 
-    client.record_listing(&listing(30, &[(101, 6)]), 6);
-    client.record_listing(&listing(40, &[]), 7);
+    client.listed(&listing(30, &[(101, 6)]), 6);
+    client.listed(&listing(40, &[]), 7);
     assert!(!proves(&client, 1));
 }
 
 #[test]
 fn marker_needs_a_majority_since_the_master_was_chosen() {
     let mut client = connected(3, &REPLICAS);
-    client.record_naming(&0, &OLD, None, at(10));
-    client.follow(vec![OLD], 3, at(10));
+    client.named(&0, &OLD, None, at(10));
+    client.connect(vec![OLD], 3, at(10));
     assert!(!client.may_get_marker(&Protections::default()));
 
-    client.record_naming(&1, &OLD, None, at(11));
+    client.named(&1, &OLD, None, at(11));
     assert!(client.may_get_marker(&Protections::default()));
 }
 
@@ -199,9 +218,9 @@ fn proof_carries_over_only_to_a_master_with_a_known_address() {
     for (address, is_proven) in [(OLD, true), (ALIAS, true), (REPLICAS[0], false)] {
         let mut client = connected(3, &[]);
         client.record_aliases(&OLD, vec![ALIAS]);
-        client.record_listing(&listing(10, &[]), 0);
+        client.listed(&listing(10, &[]), 0);
 
-        client.follow(vec![address], 3, at(20));
+        client.connect(vec![address], 3, at(20));
         assert_eq!(proves(&client, 10), is_proven, "{address}");
     }
 }
@@ -209,36 +228,36 @@ fn proof_carries_over_only_to_a_master_with_a_known_address() {
 #[test]
 fn older_proof_does_not_replace_a_newer_one() {
     let mut client = connected(1, &[]);
-    client.record_listing(&listing(20, &[]), 0);
-    client.record_naming(&0, &OLD, None, at(10));
+    client.listed(&listing(20, &[]), 0);
+    client.named(&0, &OLD, None, at(10));
     assert!(proves(&client, 20));
 }
 
 #[test]
 fn checkpoint_of_an_idle_master_moves_to_its_latest_listing() {
     let mut client = connected(3, &[101]);
-    client.record_listing(&listing(10, &[(101, 7)]), 7);
-    client.record_listing(&listing(20, &[(101, 7)]), 7);
+    client.listed(&listing(10, &[(101, 7)]), 7);
+    client.listed(&listing(20, &[(101, 7)]), 7);
 
-    client.record_listing(&listing(30, &[(101, 8)]), 8);
+    client.listed(&listing(30, &[(101, 8)]), 8);
     assert!(proves(&client, 20) && !proves(&client, 21));
 }
 
 #[test]
 fn late_reply_of_a_sentinel_does_not_replace_a_newer_one() {
     let mut client = Succession::default();
-    client.record_naming(&0, &101, None, at(20));
-    client.record_naming(&0, &OLD, None, at(10));
+    client.named(&0, &101, None, at(20));
+    client.named(&0, &OLD, None, at(10));
 
-    client.follow(vec![101], 1, at(20));
+    client.connect(vec![101], 1, at(20));
     assert!(client.may_get_marker(&Protections::default()));
 }
 
 #[test]
 fn second_reply_for_the_same_instant_is_not_late() {
     let mut client = connected(3, &[]);
-    client.record_naming(&0, &OLD, None, at(10));
-    client.record_naming(&0, &OLD, Some(vec![101]), at(10));
+    client.named(&0, &OLD, None, at(10));
+    client.named(&0, &OLD, Some(vec![101]), at(10));
     assert_eq!(client.replicas(), [101]);
 }
 
@@ -246,10 +265,10 @@ fn second_reply_for_the_same_instant_is_not_late() {
 fn sentinel_keeps_its_list_only_while_it_names_the_same_master() {
     for (master, replicas) in [(OLD, &REPLICAS[..]), (REPLICAS[0], &[])] {
         let mut client = Succession::default();
-        client.record_naming(&0, &OLD, Some(REPLICAS.to_vec()), at(0));
-        client.record_naming(&0, &master, None, at(10));
+        client.named(&0, &OLD, Some(REPLICAS.to_vec()), at(0));
+        client.named(&0, &master, None, at(10));
 
-        client.follow(vec![master], 3, at(10));
+        client.connect(vec![master], 3, at(10));
         assert_eq!(client.replicas(), replicas, "{master}");
     }
 }
@@ -257,18 +276,18 @@ fn sentinel_keeps_its_list_only_while_it_names_the_same_master() {
 #[test]
 fn replicas_come_only_from_the_lists_for_our_master() {
     let mut client = Succession::default();
-    client.record_naming(&0, &OLD, None, at(0));
-    client.record_naming(&1, &200, Some(vec![201]), at(0));
-    client.record_naming(&2, &OLD, Some(vec![101]), at(0));
+    client.named(&0, &OLD, None, at(0));
+    client.named(&1, &200, Some(vec![201]), at(0));
+    client.named(&2, &OLD, Some(vec![101]), at(0));
 
-    client.follow(vec![OLD], 3, at(0));
+    client.connect(vec![OLD], 3, at(0));
     assert_eq!(client.replicas(), [101]);
 }
 
 #[test]
 fn list_for_an_alias_counts_once_that_is_known() {
     let mut client = connected(3, &[]);
-    client.record_naming(&0, &ALIAS, Some(vec![101]), at(10));
+    client.named(&0, &ALIAS, Some(vec![101]), at(10));
     assert!(client.replicas().is_empty());
 
     client.record_aliases(&OLD, vec![ALIAS]);
@@ -278,12 +297,12 @@ fn list_for_an_alias_counts_once_that_is_known() {
 #[test]
 fn replica_stays_known_until_every_sentinel_has_sent_a_list() {
     let mut client = Succession::default();
-    client.follow(vec![OLD], 3, at(0));
-    client.record_listing(&listing(10, &[(101, 0)]), 0);
+    client.connect(vec![OLD], 3, at(0));
+    client.listed(&listing(10, &[(101, 0)]), 0);
 
     for sentinel in 0..3 {
         assert_eq!(client.replicas(), [101]);
-        client.record_naming(&sentinel, &OLD, Some(Vec::new()), at(20));
+        client.named(&sentinel, &OLD, Some(Vec::new()), at(20));
     }
     assert!(client.replicas().is_empty());
 }
@@ -293,10 +312,10 @@ fn replica_stays_known_if_it_was_listed_after_the_sentinels_were_asked() {
     for times in [[10, 30], [30, 10]] {
         let mut client = connected(1, &[]);
         for millis in times {
-            client.record_listing(&listing(millis, &[(101, 0)]), 0);
+            client.listed(&listing(millis, &[(101, 0)]), 0);
         }
 
-        client.record_naming(&0, &OLD, Some(Vec::new()), at(20));
+        client.named(&0, &OLD, Some(Vec::new()), at(20));
         assert_eq!(client.replicas(), [101], "{times:?}");
     }
 }
@@ -304,7 +323,7 @@ fn replica_stays_known_if_it_was_listed_after_the_sentinels_were_asked() {
 #[test]
 fn listed_replicas_do_not_stand_in_for_a_missing_one() {
     let mut client = connected(3, &[101, 102, 103]);
-    client.record_listing(&listing(10, &[(101, 0), (102, 0)]), 0);
+    client.listed(&listing(10, &[(101, 0), (102, 0)]), 0);
     assert!(client.misses_replica());
 }
 
@@ -313,7 +332,7 @@ fn master_is_not_missed_among_its_own_replicas() {
     for address in [OLD, ALIAS] {
         let mut client = connected(3, &[address]);
         client.record_aliases(&OLD, vec![ALIAS]);
-        client.record_listing(&listing(10, &[]), 0);
+        client.listed(&listing(10, &[]), 0);
         assert!(!client.misses_replica(), "{address}");
     }
 }
@@ -324,9 +343,72 @@ fn replicas_prove_nothing_if_there_are_too_many_to_track() {
         let mut client = connected(3, &[]);
         for (millis, offset) in [(10, 7), (20, 8)] {
             let replicas: Vec<_> = (0..OLD).take(count).map(|address| (address, offset)).collect();
-            client.record_listing(&listing(millis, &replicas), offset);
+            client.listed(&listing(millis, &replicas), offset);
         }
         assert_eq!(proves(&client, 10), is_proven, "{count}");
+    }
+}
+
+#[test]
+fn smaller_number_is_believed_once_a_whole_group_of_three_reports_it() {
+    for (size, expected) in [(2, [7, 7, 7]), (3, [7, 7, 3]), (4, [7, 7, 7])] {
+        let mut client = Succession::default();
+        let mut report = |sentinel: u8, group_size, millis| {
+            let sentinel = sentinel.to_string();
+            client.record_naming(Naming {
+                sentinel,
+                group_size,
+                master: OLD,
+                replicas: None,
+                asked_at: at(millis),
+            });
+            client.sentinels()
+        };
+
+        report(0, 7, 0);
+        assert_eq!([0, 1, 2].map(|sentinel| report(sentinel, size, 10)), expected, "{size}");
+    }
+}
+
+#[test]
+fn list_of_a_former_process_keeps_no_replica() {
+    let mut client = connected(1, &[101]);
+    client.named(&1, &OLD, Some(Vec::new()), at(10));
+    assert!(client.replicas().is_empty());
+}
+
+#[test]
+fn replica_that_was_away_counts_after_the_longest_ttl_or_a_proof_by_sentinels() {
+    for has_sentinels in [false, true] {
+        let mut client = connected(3, &[101]);
+        client.listed(&listing(1_000, &[]), 1);
+        client.listed(&listing(2_000, &[(101, 2)]), 2);
+        if has_sentinels {
+            (0..2).for_each(|sentinel| client.named(&sentinel, &OLD, None, at(2_000)));
+        }
+
+        for second in 3..=32 {
+            client.listed(&listing(second * 1_000, &[(101, second)]), second);
+        }
+        assert_eq!(proves(&client, 3_000), has_sentinels);
+
+        client.listed(&listing(33_000, &[(101, 33)]), 33);
+        assert!(proves(&client, 32_000));
+    }
+}
+
+#[test]
+fn unwatched_replica_counts_by_a_report_that_was_requested_after_its_listing() {
+    for (asked_at, age, is_proven) in [(10, MAX_TTL, true), (9, MAX_TTL, false), (10, MAX_TTL / 2, false)] {
+        let mut client = Succession::default();
+        client.connect(vec![OLD], 3, at(0));
+        client.named(&0, &OLD, Some(vec![101]), at(0));
+        client.listed(&listing(10, &[(101, 1)]), 1);
+        assert_eq!(client.unwatched_replicas(MAX_TTL, at(10)), [101]);
+
+        client.record_tenure(&101, Tenure { at: at(10), age }, at(asked_at));
+        client.listed(&listing(20, &[(101, 2)]), 2);
+        assert_eq!(proves(&client, 10), is_proven, "{asked_at} {age:?}");
     }
 }
 
@@ -339,20 +421,17 @@ fn no_partition_lets_both_sides_grant() {
             let near_replicas: Vec<_> = (0..2).filter(|&replica| !is_far(sentinels + replica)).collect();
             let mut old = connected(sentinels, &REPLICAS);
             let mut new = Succession::default();
-            new.follow(vec![REPLICAS[0]], sentinels.into(), at(10));
+            new.connect(vec![REPLICAS[0]], sentinels.into(), at(10));
 
             for sentinel in 0..sentinels {
                 match is_far(sentinel) {
-                    true => new.record_naming(&sentinel, &REPLICAS[0], None, at(10)),
-                    false => old.record_naming(&sentinel, &OLD, None, at(10)),
+                    true => new.named(&sentinel, &REPLICAS[0], None, at(10)),
+                    false => old.named(&sentinel, &OLD, None, at(10)),
                 }
             }
             for offset in [10, 11] {
                 let acknowledged = |replica| if near_replicas.contains(&replica) { offset } else { 0 };
-                old.record_listing(
-                    &listing(offset, &[(101, acknowledged(0)), (102, acknowledged(1))]),
-                    offset,
-                );
+                old.listed(&listing(offset, &[(101, acknowledged(0)), (102, acknowledged(1))]), offset);
             }
 
             // One side also stays available, whenever it has what it needs.
@@ -428,7 +507,7 @@ fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> 
             Step::Disconnect(replica) => acknowledged[replica] = None,
             Step::Promote(replica) if promoted.is_none() => {
                 promoted = Some(REPLICAS[replica]);
-                new.follow(vec![REPLICAS[replica]], sentinels.into(), at(now));
+                new.connect(vec![REPLICAS[replica]], sentinels.into(), at(now));
             }
             Step::Learn(sentinel) if promoted.is_some() => informed.push(sentinel % sentinels),
             Step::List => {
@@ -445,14 +524,12 @@ fn has_false_proof(sentinels: u8, steps: &[Step], protections: &Protections) -> 
                 ));
             }
             Step::Deliver(index) if index < replies.len() => match replies.remove(index) {
-                Reply::Listing(listing, offset) => old.record_listing(&listing, offset),
-                Reply::Naming(sentinel, master, replicas, at) => {
-                    old.record_naming(&sentinel, &master, replicas, at)
-                }
+                Reply::Listing(listing, offset) => old.listed(&listing, offset),
+                Reply::Naming(sentinel, master, replicas, at) => old.named(&sentinel, &master, replicas, at),
             },
-            Step::Reconnect => old.follow(vec![OLD], sentinels.into(), at(now)),
+            Step::Reconnect => old.connect(vec![OLD], sentinels.into(), at(now)),
             Step::Mark(sentinel) => {
-                new.record_naming(&(sentinel % sentinels), &named(sentinel % sentinels), None, at(now));
+                new.named(&(sentinel % sentinels), &named(sentinel % sentinels), None, at(now));
                 if new.may_get_marker(protections) {
                     marked_at.get_or_insert(now);
                 }
@@ -490,6 +567,8 @@ fn marker_by_a_minority_makes_a_proof_false() {
         Step::Mark(0),
         Step::Ask(1, false),
         Step::Ask(2, false),
+        Step::Ask(1, false),
+        Step::Deliver(0),
         Step::Deliver(0),
         Step::Deliver(0),
     ];

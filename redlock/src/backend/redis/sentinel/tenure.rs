@@ -1,0 +1,100 @@
+//! Asks the servers how long a replica has followed its master, if the client has not watched that
+//! itself and too few sentinels confirm the master.
+//!
+//! Redis 8.2 and later report the age of the link. On other servers, a replica's uptime reveals a
+//! restart, and the sentinels report when they last saw it as a master.
+
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+
+use super::claims::query_info;
+use super::{Replies, WaitFor, query_all, query_timeout, succession};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::task::sleep;
+use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::session::state::NodeState;
+use crate::protocol::safety::failover::succession::Tenure;
+
+/// The pause between two rounds of queries.
+const PAUSE: Duration = Duration::from_secs(1);
+/// A server subtracts whole seconds, so an age can be too great by this much.
+const ROUNDING: Duration = Duration::from_secs(1);
+
+pub(super) async fn ask_on_demand(state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> ! {
+    loop {
+        state.failover.tenure_due.notified().await;
+        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+        let replicas = succession::unwatched_replicas(state, &session);
+        if replicas.is_empty() {
+            continue;
+        }
+
+        let asked_at = state.env.now();
+        let infos = join_all(replicas.iter().map(|replica| query_info(state, replica)));
+        let (infos, replies) = join(infos, hear_sentinels(state, master_name, sentinels)).await;
+
+        let at = state.env.now();
+        let history = state.failover.master().replication_id.clone();
+        for (replica, info) in replicas.iter().zip(infos) {
+            let Ok(info) = info else { continue };
+            let Some(age) = age(&info, &history, seen_as_replica_for(&replies)) else { continue };
+            state.failover.succession().evidence.record_tenure(replica, Tenure { at, age }, asked_at);
+        }
+        sleep(&*state.env, PAUSE).await;
+    }
+}
+
+/// Collects the replies of the sentinels that are in reach. A grant is waiting, and most sentinels
+/// are probably down, so the first round is brief.
+async fn hear_sentinels(state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> Replies {
+    let timeout = query_timeout(state);
+    let replies = query_all(state, master_name, sentinels, true, WaitFor::All(Some(timeout / 16))).await;
+    if !replies.ballots.is_empty() {
+        return replies;
+    }
+    query_all(state, master_name, sentinels, true, WaitFor::All(Some(timeout))).await
+}
+
+/// The time since a sentinel last saw any of the replicas as a master. They are not told apart,
+/// because the sentinels may know them by other addresses than the master does.
+fn seen_as_replica_for(replies: &Replies) -> Option<Duration> {
+    let replicas = replies.ballots.iter().flat_map(|ballot| &ballot.replicas);
+    replicas.filter_map(|replica| replica.replica_for).min()
+}
+
+/// How long the server with this `INFO` has followed the master with the replication id `history`.
+fn age(info: &str, history: &str, seen_as_replica_for: Option<Duration>) -> Option<Duration> {
+    if field(info, "master_link_status") != Some("up") || field(info, "master_replid") != Some(history) {
+        return None;
+    }
+
+    let seconds = |name| Some(Duration::from_secs(field(info, name)?.parse().ok()?).saturating_sub(ROUNDING));
+    if let Some(link_age) = seconds("master_link_up_since_seconds") {
+        return Some(link_age);
+    }
+    Some(seconds("uptime_in_seconds")?.min(seen_as_replica_for?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_ends_at_a_restart_a_demotion_or_a_new_link() {
+        let replica = "master_link_status:up\r\nmaster_replid:ours\r\nuptime_in_seconds:61\r\n";
+        let with_link = format!("{replica}master_link_up_since_seconds:6\r\n");
+
+        for (info, seen_for, expected) in [
+            (replica, Some(90), Some(60)),
+            (replica, Some(7), Some(7)),
+            (replica, None, None),
+            (&with_link, None, Some(5)),
+            (&replica.replace("ours", "other"), Some(90), None),
+            (&replica.replace(":up", ":down"), Some(90), None),
+        ] {
+            let age = age(info, "ours", seen_for.map(Duration::from_secs));
+            assert_eq!(age, expected.map(Duration::from_secs), "{info}");
+        }
+    }
+}

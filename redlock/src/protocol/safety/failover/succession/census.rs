@@ -1,0 +1,133 @@
+//! Counts sentinels by the ids of their processes, against the number that they report themselves.
+//!
+//! Addresses cannot be counted: one may lead to any sentinel, and several to the same one.
+
+use crate::id::Instant;
+
+/// The smallest group that is believed when it reports that it has shrunk. A minority that is cut
+/// off and reset reports the same.
+const MIN_GROUP: usize = 3;
+/// How many processes are remembered beyond the number of sentinels. Each restart adds one.
+const MAX_FORMER: usize = 64;
+
+/// The reply of a sentinel that has named a master.
+#[derive(Debug)]
+pub(crate) struct Naming<A> {
+    /// The id of the sentinel's process.
+    pub(crate) sentinel: String,
+    /// The number of sentinels that it knows, including itself. Zero if it does not say.
+    pub(crate) group_size: usize,
+    pub(crate) master: A,
+    /// The replicas of that master, if the sentinel has listed all of them.
+    pub(crate) replicas: Option<Vec<A>>,
+    /// When the client began the round of queries that this reply belongs to.
+    pub(crate) asked_at: Instant,
+}
+
+/// The latest reply of one process.
+#[derive(Debug)]
+pub(super) struct Witness<A> {
+    id: String,
+    group_size: usize,
+    pub(super) master: A,
+    /// When it was asked for its first reply.
+    known_since: Instant,
+    asked_at: Instant,
+    /// The replicas that it last listed for that master, and when it was asked for them.
+    pub(super) replicas: Option<(Vec<A>, Instant)>,
+}
+
+/// The sentinels that have replied, and their total number.
+#[derive(Debug)]
+pub(super) struct Census<A> {
+    /// The number of sentinels in the client's own list.
+    pub(super) listed: usize,
+    /// The greatest number that a sentinel has reported.
+    pub(super) reported: usize,
+    /// When a sentinel that reported this number was last asked.
+    reported_at: Instant,
+    witnesses: Vec<Witness<A>>,
+}
+
+impl<A> Default for Census<A> {
+    fn default() -> Self {
+        Self { listed: 0, reported: 0, reported_at: Instant::default(), witnesses: Vec::new() }
+    }
+}
+
+impl<A: PartialEq> Census<A> {
+    /// The number of all sentinels. It includes those that are down, because a sentinel that is
+    /// gone looks like one beyond a partition.
+    pub(super) fn size(&self) -> usize {
+        self.listed.max(self.reported).max(1)
+    }
+
+    pub(super) fn record(&mut self, naming: Naming<A>) {
+        let Naming { sentinel: id, group_size, master, replicas, asked_at } = naming;
+        let position = self.witnesses.iter().position(|witness| witness.id == id);
+        if position.is_some_and(|position| self.witnesses[position].asked_at > asked_at) {
+            return;
+        }
+
+        let earlier = position.map(|position| self.witnesses.remove(position));
+        let known_since = earlier.as_ref().map_or(asked_at, |witness| witness.known_since);
+        let earlier = earlier.filter(|witness| witness.master == master).and_then(|witness| witness.replicas);
+        let replicas = replicas.map(|replicas| (replicas, asked_at)).or(earlier);
+        self.witnesses.push(Witness { id, group_size, master, known_since, asked_at, replicas });
+
+        if group_size >= self.reported {
+            self.reported = group_size;
+            self.reported_at = self.reported_at.max(asked_at);
+        }
+        self.accept_smaller_group();
+
+        if self.witnesses.len() > self.size().saturating_add(MAX_FORMER) {
+            self.witnesses.remove(0);
+        }
+    }
+
+    /// Lowers the reported number once all members of a smaller group have reported that group, as
+    /// they do after `SENTINEL RESET`.
+    fn accept_smaller_group(&mut self) {
+        let later: Vec<_> =
+            self.witnesses.iter().filter(|witness| witness.asked_at > self.reported_at).collect();
+        let size = later.iter().map(|witness| witness.group_size).max().unwrap_or(0);
+        if size < MIN_GROUP {
+            return;
+        }
+
+        let spans = later.iter().map(|witness| (witness.known_since, witness.asked_at));
+        if let Some(at) = latest_overlap(spans, size) {
+            self.reported = size;
+            self.reported_at = at;
+        }
+    }
+
+    /// The processes that name the master with these addresses.
+    pub(super) fn naming(&self, master: &[A]) -> impl Iterator<Item = &Witness<A>> {
+        self.witnesses.iter().filter(|witness| master.contains(&witness.master))
+    }
+
+    /// The latest instant after which `count` different sentinels have named this master.
+    pub(super) fn named_by(&self, master: &[A], count: usize) -> Option<Instant> {
+        latest_overlap(self.naming(master).map(|witness| (witness.known_since, witness.asked_at)), count)
+    }
+
+    /// The latest instant after which every sentinel has listed this master's replicas.
+    pub(super) fn listed_by_all(&self, master: &[A]) -> Option<Instant> {
+        let span = |witness: &Witness<A>| Some((witness.known_since, witness.replicas.as_ref()?.1));
+        latest_overlap(self.naming(master).filter_map(span), self.size())
+    }
+}
+
+/// The latest instant that lies within `count` of these spans, each from a process's first query to
+/// a later one.
+///
+/// A sentinel gets a new id when it restarts. So two ids are only known to be two sentinels if both
+/// were running at the same time.
+fn latest_overlap(spans: impl Iterator<Item = (Instant, Instant)>, count: usize) -> Option<Instant> {
+    let spans: Vec<_> = spans.collect();
+    let running_at = |at: Instant| spans.iter().filter(|&&(start, end)| start <= at && at <= end).count();
+
+    spans.iter().map(|&(_, end)| end).filter(|&end| running_at(end) >= count).max()
+}
