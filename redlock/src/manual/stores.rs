@@ -51,7 +51,15 @@
 //!   conflict".
 //! * While the sentinels are down, the replicas confirm the master. That needs the master and the
 //!   sentinels to list the same addresses for them, or names for those. A TTL close to
-//!   `maxExpiration` also needs the permission `+wait`.
+//!   `maxExpiration` also needs the permission `+wait`. No replica may have
+//!   `replica-announced no`, and one that was away counts only after `maxExpiration`.
+//! * With a TTL within 15 s of `maxExpiration`, each grant and renewal may wait for a proof that the
+//!   master has no successor. It then fails unless `nodeTimeout` exceeds about six round trips.
+//!   `redlock doctor` checks for that proof, but `status` and `wait` do not.
+//! * The client contacts unlisted sentinels only while its list is too short, or most of it fails.
+//!   It tries the addresses that the sentinels announce, and each address of a listed host name.
+//! * A sentinel that is gone counts until `SENTINEL RESET`, for the client as for the sentinels. If
+//!   fewer than three remain, restart the clients too.
 //!
 //! # etcd
 //! * Recent releases show their version and size only to root. For any other user, `redlock doctor`
