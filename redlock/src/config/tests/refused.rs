@@ -239,11 +239,10 @@ fn the_keys_of_sentinels_need_each_other() {
     );
 
     check(
-        "[lock.redis]\naddrs = ['a:1']\nmasterName = 'my master'",
+        "[lock.redis]\naddrs = ['a:1']\nmasterName = \"my\\tmaster\"",
         InvalidValue,
-        "etc.toml:3: [lock.redis] masterName = \"my master\": the name of the master is not one that Sentinel \
-         allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), which may contain letters, \
-         digits and . - _",
+        "etc.toml:3: [lock.redis] masterName = \"my\\tmaster\": the name of the master is empty, is a URL, or has an \
+         invisible character; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`)",
     );
 }
 

@@ -87,8 +87,8 @@ pub enum RedisConfigError {
     },
     /// The name is not a valid Sentinel master name.
     #[error(
-        "the name of the master is not one that Sentinel allows; expected the name in the sentinels' own \
-         configuration (`sentinel monitor NAME ...`), which may contain letters, digits and . - _"
+        "the name of the master is empty, is a URL, or has an invisible character; expected the name in the \
+         sentinels' own configuration (`sentinel monitor NAME ...`)"
     )]
     MasterName,
     /// A Sentinel user or password was set, but there are no sentinels.

@@ -41,11 +41,7 @@ impl Topology {
         sentinels: Vec<impl AsRef<str>>,
     ) -> Result<Self, RedisConfigError> {
         let master_name = typos::trim(&master_name).to_owned();
-        // These are the only names that Sentinel allows. Validating them also matters because the
-        // name is printed as part of the node's address.
-        let is_valid = (1..=128).contains(&master_name.len())
-            && master_name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
-        if !is_valid {
+        if !is_master_name(&master_name) {
             return Err(RedisConfigError::MasterName);
         }
         const PORT: u16 = 26379;
@@ -56,6 +52,13 @@ impl Topology {
         const PORT: u16 = 6379;
         Ok(Self::Cluster { seeds: addresses(&seeds, "Cluster members", PORT)? })
     }
+}
+
+/// Sentinel accepts any name without control characters. The name is printed as part of the node's
+/// address, so a URL is refused as well, which may contain a password.
+fn is_master_name(name: &str) -> bool {
+    let is_unprintable = name.contains(char::is_control) || name.ends_with(char::is_whitespace);
+    !name.is_empty() && !is_unprintable && !name.contains("://")
 }
 
 fn addresses(
@@ -108,8 +111,11 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_a_master_has_the_letters_that_sentinels_allow() {
-        for name in ["", "a b", "a\nb", "a/b", "a@b", "ä", &"a".repeat(129)] {
+    fn master_may_have_any_printable_name_but_a_url() {
+        for name in ["orders+shard1+east", "a b", "a:b/c@d", "ä", &"a".repeat(129)] {
+            assert!(RedisConfig::sentinel(name, ["h"]).is_ok(), "{name}");
+        }
+        for name in ["", "a\nb", "a\u{a0}", "redis://:s3cret@h"] {
             assert_eq!(
                 RedisConfig::sentinel(name, ["h"]).unwrap_err(),
                 RedisConfigError::MasterName,

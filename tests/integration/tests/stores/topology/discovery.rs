@@ -189,3 +189,15 @@ fn certificate_of_an_unlisted_sentinel_may_name_a_listed_host() {
 
     assert_grants_and_renews(&guarded(by_addresses(&[name]).tls(files.trusting())));
 }
+
+#[test]
+fn master_may_have_any_name() {
+    const NAME: &str = "orders+shard:1/east@eu 2";
+    let group = slow_sentinels();
+    let port = group.server(0).port().to_string();
+    for index in 0..3 {
+        group.sentinel(index).command(&["SENTINEL", "MONITOR", NAME, "127.0.0.1", &port, "2"]).unwrap();
+    }
+
+    assert_grants_and_renews(&guarded(RedisConfig::sentinel(NAME, group.sentinel_addresses()).unwrap()));
+}
