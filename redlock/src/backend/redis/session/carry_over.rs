@@ -15,7 +15,7 @@ use crate::backend::common::marker_change::QuarantineTimes;
 use crate::backend::common::marker_text::{self, Text};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::{Guard, Script};
-use crate::backend::redis::codec::server_info::{Server, field};
+use crate::backend::redis::codec::server_info::{Server, has_replicated, were_statistics_reset};
 use crate::backend::redis::transport::connection::Connection;
 use crate::protocol::safety::aof::AofVerdict;
 
@@ -154,6 +154,9 @@ async fn update(
 ///
 /// That would change `master_replid`, but a changed id is not proof. It also changes when the first
 /// replica attaches, which every backup does, and some time after the last one has left.
+///
+/// One case is missed: the server was a replica, `CONFIG RESETSTAT` has run since, and
+/// `repl-backlog-ttl` is both unreadable and shorter than `max_ttl`.
 async fn may_have_followed(
     connection: &Arc<Connection>,
     server: &Server,
@@ -163,13 +166,13 @@ async fn may_have_followed(
         return Ok(true);
     }
 
-    let stats = connection.command("INFO", vec!["stats".into()]).await?;
-    let received = reply::text(&stats).and_then(|stats| field(stats, "total_net_repl_input_bytes"));
-    if let Some(bytes) = received {
-        return Ok(bytes != "0");
+    let info = connection.command("INFO", vec!["all".into()]).await?;
+    let info = reply::text(&info).unwrap_or_default();
+    if let Some(has_replicated) = has_replicated(info) {
+        return Ok(has_replicated);
     }
 
-    // Redis 6 does not count these bytes, so we must rely on `was_promoted`. But the server forgets
+    // Without a count of the received bytes, we must rely on `was_promoted`. But the server forgets
     // its former master's id once it has had no replicas for `repl-backlog-ttl`, so that setting
     // must be long enough.
     let backlog_ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await
@@ -180,7 +183,9 @@ async fn may_have_followed(
     };
 
     match backlog_ttl {
-        None => Ok(true),
+        // Assume the default of an hour after a reset of the statistics. Otherwise, one reset would
+        // make every later backup cause a quarantine.
+        None => Ok(!were_statistics_reset(info)),
         // 0 means that the id is never forgotten, so `was_promoted` would have revealed a former
         // master.
         Some(0) => Ok(false),

@@ -96,6 +96,15 @@ async fn new_history_is_trusted_only_if_the_server_has_followed_no_master() {
 }
 
 #[tokio::test]
+async fn count_of_received_bytes_proves_nothing_after_a_reset_of_the_statistics() {
+    for (seconds, is_kept) in [("59", false), ("60", true), ("", true)] {
+        let facts =
+            [NEW_HISTORY, ("cmdstat_config|resetstat", "calls=1,usec=9"), ("repl-backlog-ttl", seconds)];
+        assert_eq!(keeps_marker(false, &facts).await, is_kept, "{seconds}");
+    }
+}
+
+#[tokio::test]
 async fn marker_records_that_the_server_has_stopped_syncing() {
     let server = FakeRedis::marked().await;
     server.set(&[("appendfsync", "no")]);
