@@ -159,6 +159,9 @@ fn of_server(message: &str) -> Failure {
     if message.contains("requested lease not found") {
         return Failure { is_lease_gone: true, ..refusal(NotReady, message, "") };
     }
+    if message.contains("lease already exists") {
+        return refusal(NotReady, message, "");
+    }
     if message.contains("database space exceeded") {
         return refusal(ReadOnly, message, NO_SPACE).with_unknown_effect();
     }

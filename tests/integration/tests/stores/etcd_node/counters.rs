@@ -157,3 +157,36 @@ fn long_lock_does_not_prolong_the_counters_of_others() {
     assert!(kept(&ensemble, "long") > DAY);
     assert!(kept(&ensemble, "short") < 1_000, "{}", kept(&ensemble, "short"));
 }
+
+#[test]
+fn processes_share_the_lease_of_counters_that_are_far_ahead() {
+    const YEAR: u64 = 365 * 86_400;
+    let ensemble = start_unsynced(1);
+    let mut last = token(&with_clock_off_by(&ensemble, YEAR.cast_signed()), "elsewhere", 1);
+
+    for (process, lock) in (1..).zip(["a", "a", "b", "c", "a"]) {
+        let next = token(&with_clock_off_by(&ensemble, -i64::from(process)), lock, process);
+        assert!(next > last, "{next} after {last}");
+        assert!(kept(&ensemble, lock) > YEAR);
+        last = next;
+    }
+
+    let is_long = |&lease: &_| ensemble.lease_lasts(lease).unwrap() > Some(86_400);
+    assert_eq!(ensemble.leases().unwrap().into_iter().filter(is_long).count(), 1);
+}
+
+#[test]
+fn common_lease_that_is_too_short_is_not_used() {
+    const YEAR: i64 = 365 * 86_400;
+    let ensemble = start_unsynced(1);
+    token(&with_clock_off_by(&ensemble, YEAR), "elsewhere", 1);
+    token(&with_clock_off_by(&ensemble, 0), "a", 1);
+
+    // Another client has the same id for a shorter time, as if its clock were ahead.
+    let common = lease_of(&ensemble, "#redlock:aux:redlock:a");
+    ensemble.revoke(common).unwrap();
+    ensemble.ask("lease/grant", &format!(r#"{{"ID":"{common}","TTL":"3600"}}"#)).unwrap();
+
+    token(&with_clock_off_by(&ensemble, 0), "b", 1);
+    assert!(kept(&ensemble, "b") > YEAR.cast_unsigned());
+}
