@@ -154,3 +154,22 @@ fn extension_of_a_long_key_leaves_time_for_a_retry() {
 
     assert!(started.elapsed() < millis(9_000), "{:?}", started.elapsed());
 }
+
+#[test]
+fn slow_extension_may_take_more_than_half_of_its_time() {
+    let ensemble = start_unsynced(1);
+    let network = gateways(&ensemble.addresses());
+    let locks = default_client(&network.reached_at(0));
+    let node = &locks.nodes()[0];
+    assert!(is_granted(&acquire(node, "held", 1, 600_000)));
+
+    // Each of its three steps takes more than a sixth of the time.
+    network.proxy(0, 0).delay(Some(millis(700)..millis(701)), 0);
+    let mut request = redlock_testkit::asking::extension("held", 1, 600_000);
+    request.deadline = redlock_testkit::asking::from_now(7_000);
+    let started = Instant::now();
+    let vote = block_on(Arc::clone(node).extend(request));
+
+    assert!(is_granted(&vote), "{vote:?}");
+    assert!(started.elapsed() > millis(3_500), "{:?}", started.elapsed());
+}
