@@ -304,8 +304,8 @@ impl LockSource {
     }
 
     /// Waits for a lock or a leadership, or returns `None` once the longest TTL must be read again:
-    /// the nodes were down at the start, or were initialised since. That never happens if the value
-    /// is stated. `is_outdated` must send no request.
+    /// the nodes were down at the start, or were initialised since. That never happens if an
+    /// option or a variable states the value. `is_outdated` must send no request.
     pub(crate) async fn unless_outdated<T>(
         &self,
         is_outdated: impl Fn() -> bool,
@@ -323,15 +323,19 @@ impl LockSource {
         tokio::select! {
             biased;
             result = wait => Some(result),
-            () = outdated, if !self.local && self.source.reads_max_ttl() => None,
+            () = outdated, if !self.local && matches!(self.source.stated_max_ttl(), Ok(None)) => None,
         }
     }
 
-    /// The margins of a command under these locks. A `grace` that only suits the TTL of `--ttl` is
+    /// The margins of a command under these locks. A `grace` that only suits the whole TTL is
     /// shortened if the validity is shorter than that.
     pub(crate) fn margins(&self, locks: &Locks, grace: Option<Duration>) -> Result<Margins, CliError> {
         let valid = locks.ttl();
-        let requested = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;
+
+        // A file's `expiration` may be longer than the validity, and has then raised the limit.
+        let may_be_capped = valid == DEFAULT_MAX_TTL && self.source.is_file();
+        let ttl = self.ttl.unwrap_or(if may_be_capped { locks.max_ttl() } else { valid });
+        let requested = Margins::new(ttl, grace).map_err(CliError::Usage)?;
         if let Ok(margins) = Margins::new(valid, grace) {
             return Ok(margins);
         }

@@ -301,8 +301,8 @@ impl LocksBuilder {
     /// The TTL for locks that do not set their own: 10 s by default. The range is 10 ms to
     /// [`max_ttl`](LocksBuilder::max_ttl). See [`Lock::ttl`](crate::Lock::ttl).
     ///
-    /// **The TTL need not cover the work.** A TTL above 30 s also raises `max_ttl`, and a new or
-    /// restarted node then refuses new locks for that long. Limit long work with
+    /// **The TTL need not cover the work.** A TTL above 30 s also raises `max_ttl` on new nodes,
+    /// which then refuse new locks for that long after each restart. Limit long work with
     /// [`renew_at_most`](Self::renew_at_most) instead.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
@@ -313,9 +313,14 @@ impl LocksBuilder {
     /// or the default TTL if that is longer. A shorter value lowers the default TTL, unless
     /// [`ttl`](Self::ttl) has set it. A [takeover delay](Self::takeover_delay) may exceed it.
     ///
-    /// All clients of the nodes must use the same value, including other programs. The nodes store
-    /// it, and [`build`](LocksBuilder::build) rejects a different one. To change it, stop all
-    /// clients, and run `redlock init --max-ttl=45s` (or call [`init`](LocksBuilder::init)).
+    /// Redis and memcached store the value for all their clients, including other programs, and
+    /// [`build`](LocksBuilder::build) rejects a different one. To change it, stop all clients, and
+    /// run `redlock init --max-ttl=45s` (or call [`init`](LocksBuilder::init)).
+    ///
+    /// A client that sets none adopts a stored value of 30 s or more, and keeps its default TTL.
+    /// The nodes keep its locks for their whole TTL, but each renewal is valid for at most 30 s,
+    /// because the nodes can forget the value. If they do, and a program with another default
+    /// reaches them first, running clients must be restarted. Setting the value avoids both.
     pub fn max_ttl(mut self, max: Duration) -> Self {
         self.max_ttl = Some(max);
         self.settings.max_ttl_source = MaxTtlSource::Client;

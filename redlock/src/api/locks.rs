@@ -112,9 +112,9 @@ impl Locks {
         self.client.driver.quorum
     }
 
-    /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]). With
-    /// [`LocksBuilder::max_ttl_from_nodes`], this returns only the part of the TTL that a holder
-    /// may rely on, which is at most 30 s.
+    /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]). This
+    /// returns only the part that a holder may rely on, which on Redis and memcached is at most
+    /// 30 s unless [`LocksBuilder::max_ttl`] is set.
     pub fn ttl(&self) -> Duration {
         let (valid, _) = self.client.settings.split_ttl(self.client.settings.ttl);
         valid.get()

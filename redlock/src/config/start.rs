@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::locks::Locks;
 use crate::id::{InvalidTtl, Ttl};
+use crate::protocol::safety::restart::MaxTtlSource;
 
 use super::environment::unread::certificate_variables;
 use super::{Config, ConfigError, ConfigErrorKind};
@@ -17,6 +18,7 @@ impl Config {
     /// [`InvalidTtl`] if it is out of range.
     pub fn with_max_ttl(mut self, max: Duration) -> Result<Self, InvalidTtl> {
         self.settings = self.settings.with_max_ttl(Ttl::new(max)?);
+        self.settings.max_ttl_source = MaxTtlSource::Client;
         Ok(self)
     }
 

@@ -9,6 +9,7 @@ use crate::DriftFactor;
 use crate::engine::settings::Settings;
 use crate::id::Ttl;
 use crate::protocol::safety::lease::MAX_HANDOFFS;
+use crate::protocol::safety::restart::MaxTtlSource;
 
 /// The keys that every table has.
 pub(super) const KEYS: [&str; 16] = [
@@ -67,6 +68,7 @@ fn read_ttls(table: &Table<'_>, backend: Backend) -> Result<Settings, ConfigErro
 
     if let Some(entry) = table.get("maxExpiration") {
         settings.max_ttl = ttl(&entry)?;
+        settings.max_ttl_source = MaxTtlSource::Client;
         if settings.max_ttl < settings.ttl {
             let ttl = settings.ttl.get();
             let max = settings.max_ttl.get();

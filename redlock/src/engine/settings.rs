@@ -20,7 +20,7 @@ const MAX_ROUND_TRIP_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Settings {
     /// The TTL of locks that do not set their own.
     pub(crate) ttl: Ttl,
-    /// The longest TTL that a lock may have.
+    /// `maxExpiration`, which no validity exceeds.
     pub(crate) max_ttl: Ttl,
     /// The origin of `max_ttl`, which decides how much of a TTL a holder may rely on.
     pub(crate) max_ttl_source: MaxTtlSource,
@@ -80,7 +80,7 @@ impl Settings {
         Self {
             ttl,
             max_ttl: ttl.max(DEFAULT_MAX_TTL),
-            max_ttl_source: MaxTtlSource::Client,
+            max_ttl_source: MaxTtlSource::Unstated,
             node_timeout: None,
             round_trips: 1,
             drift_factor: DriftFactor::DEFAULT,
@@ -108,6 +108,12 @@ impl Settings {
     /// Sets the longest TTL, and lowers the default TTL to it if necessary.
     pub(crate) fn with_max_ttl(self, max_ttl: Ttl) -> Self {
         Self { ttl: self.ttl.min(max_ttl), max_ttl, ..self }
+    }
+
+    /// The longest TTL that a lock may have. The default TTL can exceed a `maxExpiration` that was
+    /// adopted from the nodes.
+    pub(crate) fn ttl_limit(&self) -> Ttl {
+        self.max_ttl.max(self.ttl)
     }
 
     /// Splits a TTL into two parts. The holder may rely on the lock during the first. During the

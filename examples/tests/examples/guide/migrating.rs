@@ -172,6 +172,7 @@ async fn long_ttl_leads_to_renew_at_most() -> Result<()> {
         ["a long TTL raises", "renew_at_most"].iter().all(|text| error.to_string().contains(text)),
         "{error}"
     );
+    let builder = builder.max_ttl(Duration::from_secs(30));
     let error = builder.clone().build().await.unwrap_err();
     assert!(error.to_string().contains("redlock init"), "{error}");
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::max_ttl::warn_of_long_quarantine;
+use super::max_ttl::{stores_other_max_ttl, warn_of_long_quarantine};
 use super::startup::Started;
 use super::{BuildError, LocksBuilder, WaitFor};
 use crate::api::blocking::thread::block_on;
@@ -47,18 +47,14 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting or node is wrong, and what was expected.
     pub async fn build(self) -> Result<Locks, BuildError> {
-        let (driver, settings) = self.connect_patiently().await?;
+        let (mut driver, mut settings) = self.connect_and_inspect().await?;
+
+        // Another program may have marked new nodes just before this client could.
+        if stores_other_max_ttl(&settings, &driver.statuses()) {
+            (driver, settings) = self.connect_and_inspect().await?;
+        }
 
         if let Some(monitor) = NodeMonitor::of(&driver) {
-            // A founding marker makes messages recommend `redlock init`. Do not write one if the
-            // program started all nodes itself, because that command cannot reach them.
-            if self.node_configs().next().is_some() {
-                monitor.restart_guard.usage.allow_founding_marker();
-            }
-
-            // Read the markers to detect an outdated list of nodes, or settings that differ from
-            // the fleet's.
-            monitor.inspect().await;
             if let Some((ours, theirs)) = monitor.restart_guard.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
             }
@@ -70,6 +66,24 @@ impl LocksBuilder {
         }
 
         Ok(self.start(driver, settings))
+    }
+
+    /// Connects, and reads the markers. They show an outdated list of nodes, or settings that differ
+    /// from the fleet's.
+    async fn connect_and_inspect(&self) -> Result<(Arc<Driver>, Settings), BuildError> {
+        let (driver, settings) = self.connect_patiently().await?;
+
+        if let Some(monitor) = NodeMonitor::of(&driver) {
+            // A founding marker makes messages recommend `redlock init`. Do not write one if the
+            // program started all nodes itself, because that command cannot reach them.
+            if self.node_configs().next().is_some() {
+                monitor.restart_guard.usage.allow_founding_marker();
+            }
+
+            monitor.inspect().await;
+        }
+
+        Ok((driver, settings))
     }
 
     /// Starts the background checks of the nodes, and then the client.

@@ -13,7 +13,6 @@ use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{EnsembleNode, Identity, Node, NodeError};
-use crate::protocol::safety::restart::MaxTtlSource;
 
 /// The nodes that startup waits for.
 #[derive(Clone, Copy)]
@@ -127,7 +126,7 @@ impl LocksBuilder {
         // A read-only client usually queries at once, so it gives slow nodes as much time to
         // connect as a client that needs a quorum.
         let needs_no_quorum = self.start_without_quorum && !settings.is_read_only;
-        let reads_max_ttl = settings.restart_guard && settings.max_ttl_source != MaxTtlSource::Client;
+        let reads_max_ttl = settings.restart_guard && settings.max_ttl_source.needs_marker();
         let (replies, statuses) =
             start::probe_quorum(env, &started.nodes, quorum, needs_no_quorum, reads_max_ttl).await;
         started.replies = replies;

@@ -188,7 +188,7 @@ impl Lock {
 
         // A restarted node is quarantined for `maxExpiration`, so the validity of any lock that it
         // forgot must end within that time. The keys may last longer.
-        let max_ttl = client.settings.max_ttl;
+        let max_ttl = client.settings.ttl_limit();
         if ttl > max_ttl {
             return Err(AcquireError::TtlAboveMax { ttl: ttl.get(), max: max_ttl.get() });
         }

@@ -111,6 +111,7 @@ fn every_key_reaches_its_setting() {
     );
     let expected = Settings {
         max_ttl: Ttl::new(Duration::from_secs(120)).unwrap(),
+        max_ttl_source: crate::protocol::safety::restart::MaxTtlSource::Client,
         node_timeout: Some(Duration::from_millis(70)),
         drift_factor: DriftFactor::new(0.05).unwrap(),
         acquire_interval: Duration::from_micros(1500),

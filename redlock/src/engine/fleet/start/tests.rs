@@ -244,7 +244,8 @@ fn start_probes_again_only_after_a_marker_has_changed() {
             }
         };
 
-        let (built, ()) = world.sim.block_on(futures::future::join(world.builder_of(0..3).build(), change));
+        let builder = world.builder_of(0..3).max_ttl(Duration::from_secs(30));
+        let (built, ()) = world.sim.block_on(futures::future::join(builder.build(), change));
         assert_eq!(
             matches!(built, Err(crate::BuildError::Misconfigured { .. })),
             max_ttl.is_some(),

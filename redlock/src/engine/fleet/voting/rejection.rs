@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::engine::fleet::voting::restart_guard::{RestartGuardState, Shift};
 use crate::node::{Cause, Effect, Node, NodeError, NodeErrorKind};
 use crate::protocol::safety::eviction::EvictionRisk;
-use crate::protocol::safety::restart::{ConfigMismatch, DEFAULT_MAX_TTL};
+use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::validation::{Purpose, Rejection};
 
 /// What a node's clock is compared with, as worded in messages.
@@ -163,12 +163,11 @@ impl fmt::Display for ConfigMismatch {
         match *self {
             Self::MaxTtl { theirs, ours } => write!(
                 f,
-                "its clients use maxExpiration = {theirs:?}, but this one uses {ours:?}; the default is {:?}, \
-                 or expiration if that is longer. All clients of a node must agree on it: set {theirs:?} \
+                "its clients use maxExpiration = {theirs:?}, but this one uses {ours:?}. \
+                 All clients of a node must agree on it: set {theirs:?} \
                  here (maxExpiration, max_ttl, --max-ttl or REDLOCK_MAX_EXPIRATION) and keep expiration \
                  (ttl, --ttl) at or below that, or give all clients {ours:?} and, with all of them stopped, \
-                 run `redlock init --max-ttl={ours:?}` (in Rust: `.init()`, once)",
-                DEFAULT_MAX_TTL.get()
+                 run `redlock init --max-ttl={ours:?}` (in Rust: `.init()`, once)"
             ),
             Self::Size { theirs, their_quorum, ours, our_quorum } if theirs == ours => write!(
                 f,

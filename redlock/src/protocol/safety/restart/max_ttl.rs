@@ -20,8 +20,15 @@ const GIVE_UP_MARGIN: Duration = Duration::from_secs(10);
 /// The origin of the longest TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MaxTtlSource {
-    /// This client's configuration, or its default.
+    /// This client's configuration.
     Client,
+    /// The markers of the nodes, because the configuration has no value. Programs with different
+    /// TTLs can then share nodes.
+    ///
+    /// New nodes get the client's default TTL, if that exceeds [`DEFAULT_MAX_TTL`]. They look like
+    /// nodes that have lost their data, and a holder of version 0.3 with the same configuration
+    /// relies on that whole TTL.
+    Unstated,
     /// The markers of the nodes.
     Nodes,
     /// The markers of the nodes, but never less than the default. `init` uses this, because it must
@@ -32,13 +39,19 @@ pub(crate) enum MaxTtlSource {
 impl MaxTtlSource {
     /// Reads the longest TTL from the markers. It takes the most common value among admitted nodes
     /// or, if none is admitted, the largest in any marker. Returns `None` if the client's own
-    /// configuration is the source.
+    /// value applies.
     pub(crate) fn read(self, nodes: &[MemoryStatus]) -> Option<Ttl> {
         match self {
             Self::Client => None,
+            Self::Unstated => adoptable_max_ttl(nodes),
             Self::Nodes => Some(stored_max_ttl(nodes)),
             Self::NodesIfLonger => Some(stored_max_ttl(nodes).max(DEFAULT_MAX_TTL)),
         }
+    }
+
+    /// Whether the client has asked for the value of the markers, and so should wait for one.
+    pub(crate) fn needs_marker(self) -> bool {
+        matches!(self, Self::Nodes | Self::NodesIfLonger)
     }
 
     /// The part of a TTL that a holder may rely on.
@@ -146,6 +159,15 @@ fn remaining_quarantine(marker: Marker, node_time: Option<u64>) -> Duration {
     let Some(node_time) = node_time else { return Duration::ZERO };
 
     Duration::from_micros(marker.until.saturating_sub(node_time))
+}
+
+/// The stored `maxExpiration`, if there is one and it covers the validity of a client that states
+/// none.
+fn adoptable_max_ttl(nodes: &[MemoryStatus]) -> Option<Ttl> {
+    let has_marker = nodes.iter().any(|node| node.stored().is_some());
+    let stored = stored_max_ttl(nodes);
+
+    (has_marker && stored >= DEFAULT_MAX_TTL).then_some(stored)
 }
 
 /// The most common `maxExpiration` among admitted nodes. If no node is admitted, this is the

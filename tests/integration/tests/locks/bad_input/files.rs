@@ -75,7 +75,7 @@ fn a_file_with_five_nodes_locks_on_all_of_them() {
     let locks = block_on(Locks::from_toml(&path)).unwrap();
     assert_eq!((locks.quorum().nodes(), locks.quorum().size()), (5, 3));
     let guard = block_on(locks.lock("a").acquire()).unwrap();
-    assert_eq!(guard.ttl().get().as_secs(), 60);
+    assert_eq!((locks.max_ttl().as_secs(), guard.ttl().get().as_secs()), (60, 30));
     eventually("all nodes have the key", || {
         block_on(guard.extend()).is_ok() && servers_with(&fleet, "app:a") == 5
     });

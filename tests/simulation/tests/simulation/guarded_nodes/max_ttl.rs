@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use redlock::node::{Incarnation, Mark, MarkRequest, Node};
 use redlock::testing::faulty::Fault;
 use redlock::{BuildError, LockState, LostReason};
 
 use super::fixture::{NAME, name};
-use crate::world::World;
+use crate::world::{SECOND, World};
 
 const DEFAULT: Duration = Duration::from_secs(30);
+const SHORT_TTL: Duration = Duration::from_secs(3);
 const LONG_TTL: Duration = Duration::from_secs(300);
 const MAX_TTL: Duration = Duration::from_secs(600);
 
@@ -33,6 +35,72 @@ fn holder_with_learnt_max_ttl_stops_within_a_default_quarantine() {
 }
 
 #[test]
+fn programs_with_different_ttls_share_nodes_in_either_order() {
+    for count in [1, 3] {
+        for ttls in [[SHORT_TTL, LONG_TTL], [LONG_TTL, SHORT_TTL]] {
+            let world = World::fresh(count);
+            let clients = ttls.map(|ttl| world.client_with(|builder| builder.ttl(ttl)));
+
+            for (client, ttl) in clients.iter().zip(ttls) {
+                let guard = world.wait_for_lock(client, MAX_TTL).unwrap();
+                let on_node = world.sim.block_on(Arc::clone(&world.nodes[0]).inspect(name())).unwrap();
+                assert!(on_node.remaining > Some(ttl - SECOND), "{on_node:?}");
+                assert!(guard.remaining() <= DEFAULT);
+            }
+        }
+    }
+}
+
+#[test]
+fn programs_with_different_ttls_start_at_the_same_time() {
+    for ttls in [[SHORT_TTL, LONG_TTL], [LONG_TTL, SHORT_TTL]] {
+        let world = World::fresh(1);
+        let builds = ttls.map(|ttl| world.near().ttl(ttl).build());
+
+        for locks in world.sim.block_on(join_all(builds)) {
+            drop(world.within(MAX_TTL, locks.unwrap().lock(NAME).acquire()).unwrap());
+        }
+    }
+}
+
+#[test]
+fn holder_with_a_long_ttl_stops_within_the_quarantine_of_another_program() {
+    let world = World::with_max_ttl(1, LONG_TTL);
+    let first = world.client_with(|builder| builder.ttl(LONG_TTL));
+    let guard = world.wait_for_lock(&first, DEFAULT).unwrap();
+
+    first.cut(0);
+    world.nodes[0].crash_losing_memory();
+    let _other_program = world.client_with(|builder| builder.ttl(SHORT_TTL));
+    let second = world.client_with(|builder| builder.ttl(LONG_TTL));
+
+    let _next = world.wait_for_lock(&second, DEFAULT * 2).unwrap();
+    assert!(!guard.is_valid());
+}
+
+#[test]
+fn long_ttl_covers_a_holder_that_relies_on_all_of_it() {
+    let world = World::with_max_ttl(1, LONG_TTL);
+    let first = world.client_with(|builder| builder.ttl(LONG_TTL).max_ttl(LONG_TTL));
+    let guard = world.wait_for_lock(&first, DEFAULT).unwrap();
+
+    first.cut(0);
+    world.nodes[0].crash_losing_memory();
+    let second = world.client_with(|builder| builder.ttl(LONG_TTL));
+
+    let _next = world.wait_for_lock(&second, MAX_TTL).unwrap();
+    assert!(!guard.is_valid());
+}
+
+#[test]
+fn value_below_the_default_is_not_adopted() {
+    let world = World::with_max_ttl(1, SHORT_TTL);
+    let refused = world.sim.block_on(world.near().build()).unwrap_err();
+
+    assert!(matches!(refused, BuildError::Misconfigured { .. }), "{refused}");
+}
+
+#[test]
 fn a_holder_that_sees_one_short_quarantine_stops_before_its_end() {
     let world = World::with_max_ttl(3, MAX_TTL);
     let (sim, links) = (&world.sim, world.links(&[1; 3]));
@@ -52,7 +120,8 @@ fn a_client_with_another_value_leaves_empty_nodes_alone() {
     for empty in [1, 2] {
         let world = World::with_max_ttl(3, MAX_TTL);
         world.nodes[..empty].iter().for_each(|node| node.crash_losing_memory());
-        let refused = world.sim.block_on(world.builder(&world.links(&[1, 1, 50])).build()).unwrap_err();
+        let builder = world.builder(&world.links(&[1, 1, 50])).max_ttl(DEFAULT);
+        let refused = world.sim.block_on(builder.build()).unwrap_err();
         assert!(matches!(refused, BuildError::Misconfigured { .. }), "{refused}");
         assert!((0..empty).all(|node| world.marker(node).is_none()));
     }
