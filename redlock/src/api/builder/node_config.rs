@@ -216,7 +216,7 @@ impl NodeConfig {
     pub(crate) fn location(&self) -> Vec<(&'static str, &str)> {
         let directory = match self {
             #[cfg(feature = "file")]
-            Self::File(config) => config.given_directory.to_str(),
+            Self::File(config) => config.directory.to_str(),
             _ => None,
         };
         let path = match self {

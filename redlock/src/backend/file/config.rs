@@ -12,8 +12,6 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileConfig {
     pub(crate) directory: PathBuf,
-    /// The directory as the user wrote it.
-    pub(crate) given_directory: PathBuf,
     prefix: String,
     /// Overrides the detected boot id and time namespace, for tests.
     machine: Option<Machine>,
@@ -71,10 +69,8 @@ impl FileConfig {
     /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are
     /// refused. With the restart guard, so are places that a logout clears, and `PrivateTmp`.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        let directory = directory.into();
         Self {
-            given_directory: directory.clone(),
-            directory,
+            directory: directory.into(),
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             machine: None,
             must_exist: false,
