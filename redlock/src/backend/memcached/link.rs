@@ -407,7 +407,7 @@ async fn read_marker(
     if text.is_some_and(marker_text::is_of_a_later_version) {
         let detail =
             "its marker (#redlock:marker) was written by a later version of this library; update this client";
-        return Err(Failure::new(NodeErrorKind::Foreign, detail));
+        return Err(Failure::new(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
     }
 
     let Some(text) = text.and_then(marker_text::parse) else {

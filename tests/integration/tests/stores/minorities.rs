@@ -56,6 +56,7 @@ minorities! {
         evicts => "has evicted",
         is_full => "no memory left",
         requires_a_login => "a user and a password",
+        has_a_marker_of_a_later_version => "a later version",
         lacks_cas_values => "CAS",
         is_replaced_by_another_store => "",
     }

@@ -83,7 +83,12 @@ pub(super) fn has_a_wrong_clock(setup: &mut Setup) {
 }
 
 pub(super) fn has_a_marker_of_a_later_version(setup: &mut Setup) {
-    redis(setup).command(&["SET", "#redlock:marker", "2 unknown fields"]).unwrap();
+    if let Servers::Memcached(servers) = &setup.store {
+        servers[0].talk("set #redlock:marker 0 0 9\r\n2 unknown\r\n", "STORED\r\n").unwrap();
+        return;
+    }
+
+    redis(setup).command(&["SET", "#redlock:marker", "2 unknown"]).unwrap();
 }
 
 pub(super) fn has_a_bad_certificate(setup: &mut Setup) {
