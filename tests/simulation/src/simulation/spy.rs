@@ -75,6 +75,9 @@ pub(crate) struct Spy {
     /// stays known.
     forgets_marker: bool,
     reports_reconnects: bool,
+    /// Whether it lists no locks, which forces an `init` at once. After the wait for a refusal, the
+    /// holder would have restored its keys.
+    hides_locks: bool,
     /// The time at which a probe was the first request to get through after an outage.
     reconnected_at: Mutex<Option<Instant>>,
 }
@@ -105,6 +108,7 @@ impl Spy {
             seen_servers: Mutex::default(),
             forgets_marker: world.setting.suffers(Trouble::Forget),
             reports_reconnects: world.setting.has(Feature::Reconnects),
+            hides_locks: process.is_none() && world.forces_init,
             reconnected_at: Mutex::default(),
         })
     }
@@ -347,7 +351,10 @@ impl NodeWrapper for Spy {
 
     fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         let request = self.address.send(|node| node.list());
-        Box::pin(async move { Ok(NamePage::new(self.group.names(request.await?.names), None)) })
+        Box::pin(async move {
+            let names = self.group.names(request.await?.names);
+            Ok(NamePage::new(if self.hides_locks { Vec::new() } else { names }, None))
+        })
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select;
-use redlock::BuildError;
 use redlock::node::{MemoryStatus, Node};
 
 use super::Procedure;
@@ -61,16 +60,11 @@ impl World {
         loop {
             let before = stored();
             let held = reader.held_locks(&nodes).await.expect("an environment");
-            if self.forces_init || held.iter().all(|names| names.as_ref().is_ok_and(Vec::is_empty)) {
+            if held.iter().all(|names| names.as_ref().is_ok_and(Vec::is_empty)) {
                 let visible = stored().into_iter().filter(|key| before.contains(key));
                 let visible: Vec<_> = visible.map(|(_, owner)| owner).collect();
                 self.ledger.tell(&Event::Initialising { visible: &visible });
-                if let Err(BuildError::LocksHeld { forced, .. }) = Box::pin(builder().init()).await
-                    && self.forces_init
-                {
-                    drop(Box::pin(forced.init()).await);
-                }
-                return;
+                return drop(Box::pin(builder().init()).await);
             }
             if are_admitted(&nodes) || self.sim.now() > limit {
                 return;

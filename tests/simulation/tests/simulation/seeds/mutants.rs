@@ -75,7 +75,7 @@ missed! {
     growth []: node_set_closed 40;
 }
 
-/// The refusal of `redlock init` belongs to the command, so its switch is `--force`.
+/// The switch for the refusal of `init` is `--force`.
 #[test]
 fn forced_init_gives_two_holders() {
     let overlaps = |&seed: &u64| {
