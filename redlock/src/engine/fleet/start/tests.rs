@@ -144,11 +144,15 @@ fn unfit_latecomer_does_not_vote() {
 }
 
 #[test]
-fn unsupported_node_fails_the_start() {
+fn unsupported_nodes_fail_the_start_only_as_a_majority() {
     let world = World::new(3);
-    world.links[2].set_for(Op::Probe, Fault::fail(NodeErrorKind::Unsupported, Effect::None));
+    let unsupported = || Fault::fail(NodeErrorKind::Unsupported, Effect::None);
+    world.links[2].set_for(Op::Probe, unsupported());
+    assert!(world.can_lock(&world.build()));
+
+    world.links[1].set_for(Op::Probe, unsupported());
     let error = world.sim.block_on(world.builder().build()).unwrap_err();
-    assert!(matches!(&error, BuildError::Misconfigured { nodes } if nodes.len() == 1), "{error}");
+    assert!(matches!(&error, BuildError::Misconfigured { nodes } if nodes.len() == 2), "{error}");
 }
 
 #[test]
