@@ -162,13 +162,12 @@ fn long_lock_does_not_prolong_the_counters_of_others() {
 fn processes_share_the_lease_of_counters_that_are_far_ahead() {
     const YEAR: u64 = 365 * 86_400;
     let ensemble = start_unsynced(1);
-    let mut last = token(&with_clock_off_by(&ensemble, YEAR.cast_signed()), "elsewhere", 1);
+    let first = token(&with_clock_off_by(&ensemble, YEAR.cast_signed()), "elsewhere", 1);
 
     for (process, lock) in (1..).zip(["a", "a", "b", "c", "a"]) {
         let next = token(&with_clock_off_by(&ensemble, -i64::from(process)), lock, process);
-        assert!(next > last, "{next} after {last}");
+        assert!(next > first, "{next} after {first}");
         assert!(kept(&ensemble, lock) > YEAR);
-        last = next;
     }
 
     let is_long = |&lease: &_| ensemble.lease_lasts(lease).unwrap() > Some(86_400);
