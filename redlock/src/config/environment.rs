@@ -38,12 +38,7 @@ pub(super) fn load(
     reader: &Reader,
 ) -> Result<Option<Config>, ConfigError> {
     let (reader, file) = access::with_password(&lookup, reader)?;
-    let Some(mut config) = load_nodes(&lookup, &reader)? else {
-        unread::refuse_any(&lookup)?;
-        return Ok(None);
-    };
-    config.variables = unread::compare(&lookup, &config.nodes)?;
-
+    let Some(mut config) = load_nodes(&lookup, &reader)? else { return Ok(None) };
     if let Some(file) = file {
         access::validate_if_used(&file, &mut config)?;
     }

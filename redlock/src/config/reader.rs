@@ -117,7 +117,12 @@ impl Reader {
     /// As [`Config::from_env`].
     pub fn env(&self) -> Result<Option<Config>, ConfigError> {
         environment::warn_of_ignored(|name| std::env::var_os(name));
-        environment::load(|name| std::env::var_os(name), self)
+        let Some(config) = environment::load(|name| std::env::var_os(name), self)? else {
+            environment::unread::refuse_any(|name| std::env::var_os(name))?;
+            return Ok(None);
+        };
+
+        compare_variables(config).map(Some)
     }
 }
 

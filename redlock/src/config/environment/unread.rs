@@ -52,7 +52,7 @@ pub(in crate::config) fn compare(
 
 /// Fails if one of the variables is set, for an environment that names no nodes. The program would
 /// otherwise fall back on nodes that cannot be compared.
-pub(super) fn refuse_any(lookup: impl Fn(&str) -> Option<OsString>) -> Result<(), ConfigError> {
+pub(in crate::config) fn refuse_any(lookup: impl Fn(&str) -> Option<OsString>) -> Result<(), ConfigError> {
     match stated_values(lookup).next() {
         Some((name, _)) => Err(unread_variable(name)),
         None => Ok(()),
