@@ -93,7 +93,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
             soon(),
         );
         request.restore = false;
-        let extended = Arc::clone(&work).extend(request, soon()).await.unwrap();
+        let extended = Arc::clone(&work).extend(request, MINUTE).await.unwrap();
         assert!(matches!(extended, Reply::Granted(_)), "{extended:?}");
         let current = work.leases.current(&twice.holder).unwrap();
         match work.txn(late, soon()).await {
@@ -116,7 +116,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
             Ttl::from_const(MINUTE),
             soon(),
         );
-        let extended = Arc::clone(&work).extend(request, soon()).await.unwrap();
+        let extended = Arc::clone(&work).extend(request, MINUTE).await.unwrap();
         assert!(matches!(extended, Reply::Granted(_)), "{extended:?}");
         let request = ReleaseRequest::new(twice.holder.name.clone(), twice.holder.owner, Some(soon()));
         let released = Arc::clone(&work).release(request, soon()).await.unwrap();
