@@ -70,7 +70,6 @@ codes! {
 
     // Ways to lose a lock.
     Eviction = "eviction",
-    HasEvicted = "has-evicted",
     SlabReassign = "slab-reassign",
     FlushAllowed = "flush-allowed",
     RestartLosesLocks = "restart-loses-locks",
@@ -81,7 +80,6 @@ codes! {
     NoServerId = "no-server-id",
     ClockOffset = "clock-offset",
     ClockUncertain = "clock-uncertain",
-    ClearedAtLogout = "cleared-at-logout",
     ClearedAtReboot = "cleared-at-reboot",
 
     // Replication.
@@ -108,10 +106,8 @@ codes! {
     NotExamined = "not-examined",
 
     // The client's settings.
-    LookAlikeCharacter = "look-alike-character",
     SuspiciousLocation = "suspicious-location",
     SuspiciousHost = "suspicious-host",
-    AmbiguousUrl = "ambiguous-url",
     UnusedSetting = "unused-setting",
     LongQuarantine = "long-quarantine",
     InitWithHeldLocks = "init-with-held-locks",
