@@ -18,7 +18,9 @@ pub(super) fn for_output(output: &str, options: &Options) -> Option<String> {
         return None;
     }
 
-    output.split(['\n', ';']).find_map(|clause| for_clause(clause.trim(), options))
+    // The library's own advice follows in another clause or sentence, and does not apply to a run.
+    let mut clauses = output.split(['\n', ';']).flat_map(|part| part.split(". "));
+    clauses.find_map(|clause| for_clause(clause.trim(), options))
 }
 
 fn for_clause(clause: &str, options: &Options) -> Option<String> {
