@@ -252,7 +252,8 @@ fn takeover_delay_keeps_the_key_beyond_its_ttl() {
 #[test]
 fn candidate_fails_when_node_settings_change() {
     let fleet = fleet(3);
-    let mut leader = Process::start(on(&fleet, &[&["elect", "--log", "text"], LEAD].concat()));
+    let mut leader =
+        Process::start(on(&fleet, &[&["elect", "--log", "text", "--max-ttl", "30"], LEAD].concat()));
     leader.line();
     finish(on(&fleet, &["init", "--yes", "--force", "--max-ttl", "60"])).exits(0);
     eventually("it has ended", || !is_alive(leader.pid()));
