@@ -25,6 +25,7 @@ pub use marker::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
 pub use name::{InvalidName, LockName};
 pub use owner::OwnerId;
 pub use owner_token::OwnerToken;
+pub(crate) use period::PeriodLoss;
 pub use period::PeriodRecord;
 pub use readable::Readable;
 pub(crate) use readable::shortened;

@@ -35,11 +35,12 @@ use std::sync::Arc;
 
 use crate::id::{Instant, LockName};
 
+pub(crate) use crate::id::PeriodLoss;
 pub use crate::id::{
     Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, OwnerId, PeriodRecord, Stage,
 };
+pub(crate) use abilities::GuardGap;
 pub use abilities::{Abilities, Durability, LateRequests};
-pub(crate) use abilities::{GuardGap, PeriodLoss};
 pub(crate) use cause::Cause;
 pub use clock::ClockReading;
 pub use description::Description;

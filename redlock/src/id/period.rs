@@ -1,5 +1,15 @@
 //! The record of a period. Its text is a format that all clients share.
 
+/// A routine event that erases all period records of a built-in node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(dead_code, reason = "each belongs to one backend")]
+pub(crate) enum PeriodLoss {
+    /// A restart of its server: memcached.
+    Restart,
+    /// A reboot of this machine: a directory in memory.
+    Reboot,
+}
+
 /// Records when a [`once_per`](crate::Lock::once_per) job last started, and when it is due again.
 ///
 /// A node needs only the [version](PeriodRecord::version) and the [text](PeriodRecord::to_text).

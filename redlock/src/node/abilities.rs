@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::id::PeriodLoss;
+
 /// The abilities of a node. They never change, and are known without asking the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -85,16 +87,6 @@ pub struct Abilities {
     pub(crate) guard_gap: Option<GuardGap>,
     /// The length of the quarantine that the node enforces by itself, if it allows longer TTLs.
     pub(crate) own_quarantine: Option<Duration>,
-}
-
-/// A routine event that erases all period records of a built-in node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(dead_code, reason = "each belongs to one backend")]
-pub(crate) enum PeriodLoss {
-    /// A restart of its server: memcached.
-    Restart,
-    /// A reboot of this machine: a directory in memory.
-    Reboot,
 }
 
 /// Why the restart guard cannot protect a built-in node.

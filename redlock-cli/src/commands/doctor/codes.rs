@@ -1,6 +1,6 @@
 //! The codes of the command's own findings, and the values of `--ignore`.
 //!
-//! As in the library, a code is never renamed or removed, and needs a row in `docs/runbook.md`.
+//! As in the library, a code keeps its name, and needs a row in `docs/runbook.md`.
 
 use std::ffi::OsStr;
 use std::sync::Arc;

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use crate::id::{FencingToken, PeriodRecord, micros};
-use crate::node::PeriodLoss;
+use crate::id::{FencingToken, PeriodLoss, PeriodRecord, micros};
 use crate::protections::Protections;
 use crate::protocol::{LostReason, Quorum};
 
