@@ -16,6 +16,9 @@
 //! the gain off every validity, and renews. Other holders may not have noticed, so it takes no new
 //! lock for the longest TTL.
 //!
+//! The first move of a clock that keeps running fast looks like a step. So validities
+//! [allow for a slew](allow_for_slew) for a while, and a second move forward ends all locks.
+//!
 //! A clock that is set back only prolongs keys and quarantines, so no validity changes. Its fencing
 //! counters may now be ahead of it. After a slight setback, new locks wait until the clock has
 //! caught up. A larger one may be a server that was restored from a snapshot of its memory, so new
@@ -38,6 +41,16 @@ const SLOTS_PER_WINDOW: u32 = 16;
 /// The largest setback that is waited out. It covers a leap second, and is shorter than it takes
 /// to restore a machine from a snapshot.
 const MAX_SLIGHT_SETBACK: Duration = Duration::from_secs(2);
+
+/// A move forward within this many windows of another one is taken for a slew. A clock that barely
+/// exceeds the allowed drift needs a little more than one window to show each move.
+const SLEW_WINDOWS: u32 = 2;
+
+/// The end of a validity that also holds if the nodes' clocks run a tenth too fast from `now` on.
+/// chrony slews a clock by up to a twelfth.
+pub(super) fn allow_for_slew(valid_until: Instant, now: Instant) -> Instant {
+    valid_until.saturating_sub(valid_until.saturating_since(now) / 10)
+}
 
 /// Watches the clocks of all nodes.
 #[derive(Debug, Clone)]
@@ -105,6 +118,8 @@ struct Watch {
     moved: Option<Moved>,
     /// An upper bound on all forward jumps that were not handled yet.
     gain: Duration,
+    /// When the latest move forward was noticed, even if it has been handled.
+    moved_forward_at: Option<Instant>,
     /// Whether the clock has been trusted, and has since had no jump but slight setbacks.
     was_trusted: bool,
     /// The result of [`Watch::may_have_jumped`] for the latest reading.
@@ -392,7 +407,8 @@ impl Clocks {
         ClockFault::Past(moves)
     }
 
-    /// The most by which the moves that were not handled yet have shortened any key.
+    /// The most by which the moves that were not handled yet have shortened any key. It has no
+    /// bound if a clock keeps gaining.
     pub(crate) fn gain(&self) -> Duration {
         self.watches.iter().map(|watch| watch.gain).max().unwrap_or_default()
     }
@@ -461,7 +477,7 @@ impl Watch {
     fn record_move(&mut self, moved: Moved, new: &Slot, budget: &Budget) {
         let size = self.largest_change(moved.by, new, budget);
         if moved.by > 0 {
-            self.gain = self.gain.saturating_add(size);
+            self.record_gain(size, moved.at, budget);
         }
 
         // Setbacks add up until the clock has caught up with them.
@@ -474,6 +490,16 @@ impl Watch {
         // Keep the first move, unless that would hide one that has expired keys.
         let kept = self.moved.filter(|earlier| earlier.by > 0 || moved.by < 0).unwrap_or(moved);
         self.moved = Some(Moved { caught_up_at: self.was_trusted.then_some(caught_up_at), ..kept });
+    }
+
+    /// Records a move forward. A clock that keeps gaining would shorten every renewal too, by an
+    /// amount that a holder cannot see once it is cut off.
+    fn record_gain(&mut self, size: Duration, at: Instant, budget: &Budget) {
+        let recently = budget.window.saturating_mul(SLEW_WINDOWS);
+        let is_slew = self.moved_forward_at.is_some_and(|earlier| at.saturating_since(earlier) <= recently);
+
+        self.gain = if is_slew { Duration::MAX } else { self.gain.saturating_add(size) };
+        self.moved_forward_at = Some(at);
     }
 
     /// An upper bound on how far the offset has changed in the direction of `by`, since any time

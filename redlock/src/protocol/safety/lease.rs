@@ -153,6 +153,8 @@ pub(crate) struct LeaseMachine {
     work: Option<Box<WorkState>>,
     /// Whether the latest extension has failed.
     is_in_outage: bool,
+    /// Clocks have moved forward, and until this time that may turn out to be a slew.
+    may_slew_until: Instant,
     /// The token of the current hold.
     token: Option<FencingToken>,
     /// The highest fencing token reserved for this lease. A quorum stores it.
@@ -311,7 +313,8 @@ impl LeaseMachine {
         }
 
         if self.is_open() {
-            self.session.shorten(lost_time);
+            self.session.shorten(lost_time, now);
+            self.may_slew_until = now.saturating_add(self.terms.max_ttl.get());
         }
     }
 

@@ -12,6 +12,7 @@ mod tests;
 
 use std::time::Duration;
 
+use super::clocks::allow_for_slew;
 use super::validation::{Evidence, Rejection, Servers, Validated, validate_reply};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
@@ -330,11 +331,11 @@ impl LockSession {
     }
 
     /// Takes `lost_time` off the validity, and off the one that each open round asks for. Nodes may
-    /// have granted such a round before their clocks jumped.
-    pub(super) fn shorten(&mut self, lost_time: Duration) {
-        self.valid_until = self.valid_until.saturating_sub(lost_time);
+    /// have granted such a round before their clocks jumped. The rest allows for a slew.
+    pub(super) fn shorten(&mut self, lost_time: Duration, now: Instant) {
+        self.valid_until = allow_for_slew(self.valid_until.saturating_sub(lost_time), now);
         for round in &mut self.rounds {
-            round.valid_until = round.valid_until.saturating_sub(lost_time);
+            round.valid_until = allow_for_slew(round.valid_until.saturating_sub(lost_time), now);
         }
     }
 

@@ -122,20 +122,33 @@ fn step_all(world: &mut World, micros: i64) {
 }
 
 #[test]
-fn gain_covers_every_step_forward_until_it_is_handled() {
+fn gain_covers_a_step_forward_until_it_is_handled() {
     let mut world = World::new();
     world.watch(1);
     step_all(&mut world, -700_000);
     assert_eq!(world.clocks.gain(), Duration::ZERO);
 
-    // Each step counts with the error of two readings, and the allowance of 102 ms.
+    // The step counts with the error of two readings, and the allowance of 102 ms.
     step_all(&mut world, 200_000);
-    step_all(&mut world, 300_000);
-    assert_eq!(world.clocks.gain(), Duration::from_micros(500_000 + 2 * 102_400));
+    assert_eq!(world.clocks.gain(), Duration::from_micros(200_000 + 102_400));
     assert_eq!(world.clocks.culprit(world.now), ClockFault::Own);
 
     world.clocks.forget_all(world.now);
     assert_eq!(world.clocks.gain(), Duration::ZERO);
+}
+
+#[test]
+fn gain_has_no_bound_if_a_move_forward_is_repeated_soon() {
+    for (pause, is_slew) in [(0, true), (59, true), (60, false)] {
+        let mut world = World::new();
+        world.watch(1);
+        step_all(&mut world, 200_000);
+        world.clocks.forget_all(world.now);
+
+        world.watch(pause);
+        step_all(&mut world, 200_000);
+        assert_eq!(world.clocks.gain() == Duration::MAX, is_slew, "{pause}");
+    }
 }
 
 #[test]

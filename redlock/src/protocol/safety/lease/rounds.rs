@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Ending, LeaseMachine, Outcome, Renewal, State, Steps, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
+use crate::protocol::safety::clocks::allow_for_slew;
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest, VoteEvent};
 use crate::protocol::safety::validation::{Evidence, Rejection, Validated};
 use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
@@ -82,6 +83,7 @@ impl LeaseMachine {
             covered_until: None,
             work: None,
             is_in_outage: false,
+            may_slew_until: Instant::from_nanos(0),
             token: None,
             top: None,
             handoffs,
@@ -161,7 +163,12 @@ impl LeaseMachine {
         // Add the drift allowance, because a node with a slow clock keeps the key longer. Failed
         // releases are retried until this time is over.
         let keeps_for = on_nodes.get().saturating_add(drift.allowance(on_nodes));
-        let valid_until = drift.valid_until(now, ttl, self.session.protections.drift_allowance());
+
+        let mut valid_until = drift.valid_until(now, ttl, self.session.protections.drift_allowance());
+        if now < self.may_slew_until {
+            valid_until = allow_for_slew(valid_until, now);
+        }
+
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
     }
 

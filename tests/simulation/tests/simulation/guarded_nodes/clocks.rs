@@ -112,6 +112,40 @@ fn renewal_that_was_granted_before_a_step_is_shortened_too() {
     assert_eq!(world.holding_nodes(), [0], "the key has expired within the validity");
 }
 
+/// Lets all clocks run a twelfth too fast for a moment.
+fn slew_all(world: &World) {
+    world.nodes.iter().for_each(|node| node.step_clock(1_000));
+    world.sim.advance(millis(12));
+}
+
+#[test]
+fn slew_of_all_clocks_ends_the_lock() {
+    for count in [1, 3] {
+        let (world, client) = World::initialised(count);
+        let guard = world.wait_for_lock(&client, TTL).unwrap();
+
+        (0..1_000).for_each(|_| slew_all(&world));
+        assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved), "{count} nodes");
+    }
+}
+
+#[test]
+fn renewal_after_the_first_sign_of_a_slew_ends_before_its_key() {
+    let (world, client) = World::initialised(1);
+    let guard = world.wait_for_lock(&client, TTL).unwrap();
+
+    // The holder notices this, and renews.
+    step_all(&world, SECOND / 5, TTL / 2);
+    assert_eq!(guard.state(), LockState::Held);
+    world.sim.block_on(guard.extend()).unwrap();
+
+    client.cut(0);
+    while guard.is_valid() {
+        assert_eq!(world.holding_nodes(), [0], "the key has expired within the validity");
+        slew_all(&world);
+    }
+}
+
 #[test]
 fn step_beyond_the_validity_ends_the_lock() {
     let (world, client) = World::initialised(1);
