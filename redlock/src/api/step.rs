@@ -53,6 +53,8 @@ pub struct Step {
 impl Held {
     /// Starts a piece of work whose last effect comes within `longest`. Fails unless the lock is
     /// certain to outlast it, so that not even an outage lets another holder start in that time.
+    /// The exception is a jump of most nodes' clocks, which can shorten the validity afterwards. If
+    /// the step no longer fits and renewals fail, it is cancelled like other work.
     ///
     /// ```no_run
     /// # fn upload(_: &str) -> std::io::Result<()> { Ok(()) }

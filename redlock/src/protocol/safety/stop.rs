@@ -3,7 +3,8 @@
 //!
 //! 1. Work is asked to stop when only the *stop margin* of its validity is left, or when a leader
 //!    must step down. No step starts from then on. A renewal withdraws the first kind of request.
-//! 2. An admitted step defers the cancellation until its stated end, unless the lock is lost.
+//! 2. An admitted step defers the cancellation until its stated end, unless the lock is lost, or
+//!    a jump of clocks has left too little validity for it.
 //! 3. Other work is cancelled at the margin. Work that watches for the request has a clean-up, and
 //!    gets most of the margin for it.
 //! 4. A leader that must step down is cancelled after its *grace*, which begins after its last
@@ -363,7 +364,23 @@ impl WorkState {
         // The last quarter is a reserve for the requests of a clean-up.
         let margin = validity.stop_margin;
         let reserve = self.clean_up.map_or(margin, |clean_up| clean_up.min(margin) / 4);
-        validity.until.saturating_sub(reserve).max(self.steps_defer_until(protections))
+
+        // A step that cannot finish in time must leave the margin to its requests in flight. Long
+        // steps do not need that, because their keys outlast the validity.
+        let mut deferred_until = self.steps_defer_until(protections);
+        if protections.step_validity() && self.has_ordinary_step_beyond(validity.until) {
+            deferred_until = deferred_until.min(self.long_steps_end().unwrap_or_default());
+        }
+
+        validity.until.saturating_sub(reserve).max(deferred_until)
+    }
+
+    /// Whether a live step that is not a long one outlasts the validity. That happens only if the
+    /// validity was shortened after the step had begun.
+    fn has_ordinary_step_beyond(&self, valid_until: Instant) -> bool {
+        let count_beyond = |ends: &[Instant]| ends.iter().filter(|&&end| end > valid_until).count();
+
+        count_beyond(&self.live_steps) > count_beyond(&self.long_steps)
     }
 
     /// The grace and its end, once the leader must step down. A step that is done early moves the

@@ -105,6 +105,20 @@ fn step_defers_the_cancellation_until_it_ends() {
 }
 
 #[test]
+fn step_beyond_a_shortened_validity_defers_nothing_until_a_renewal() {
+    let mut lease = with(&[]);
+    assert_eq!(step(&mut lease, 4_000, 9_000), Ok(()));
+
+    // The jump leaves 4 s, and a tenth of that allows for a slew.
+    let _ = lease.handle(Event::Shorten(Duration::from_millis(VALID - 8_000)), at(4_000));
+    assert_eq!(lease.valid_until(0), at(7_600));
+    assert_cancelled_at(&lease, 7_600 - 2_500, EXPIRED);
+
+    renew(&mut lease, 4_000);
+    assert!(matches!(supervise(&lease, 8_999), Check::RepeatAt(_)));
+}
+
+#[test]
 fn loss_cancels_even_a_step() {
     let mut lease = with(&[]);
     assert_eq!(step(&mut lease, 0, 5_000), Ok(()));
