@@ -107,12 +107,14 @@ pub struct Marker {
     /// counters had come. It is raised when they can. Until then, other nodes cannot rely on this
     /// one for their floors.
     pub provisional: bool,
+    /// Whether the marker shows no quarantine, as after `init`.
+    pub(crate) skipped_quarantine: bool,
 }
 
 impl Marker {
     /// Creates a marker from its fields.
     pub fn new(incarnation: Incarnation, node_set: NodeSetConfig, until: u64, floor: Option<u64>) -> Self {
-        Self { incarnation, node_set, until, floor, provisional: false }
+        Self { incarnation, node_set, until, floor, provisional: false, skipped_quarantine: false }
     }
 
     /// The latest time at which the node is admitted even if too few other nodes reply: one longest

@@ -179,6 +179,8 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
     marker.provisional = floor.is_some() && until == PROVISIONAL;
 
     let born = born.parse().ok()?;
+    marker.skipped_quarantine = born == until;
+
     let durable = match *durable {
         "a" => true,
         "-" => false,

@@ -209,7 +209,8 @@ impl MemoryNode {
                 // fall.
                 let incarnation = server.incarnation().unwrap_or(incarnation);
                 let floor = floor.max(server.floor());
-                Some(Marker::new(incarnation, config, now.as_micros(), Some(floor)))
+                let marker = Marker::new(incarnation, config, now.as_micros(), Some(floor));
+                Some(Marker { skipped_quarantine: true, ..marker })
             }
             Mark::Raise { floor } => {
                 // Raise only an existing floor. Setting one on a quarantined node would end its

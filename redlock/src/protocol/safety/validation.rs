@@ -40,6 +40,9 @@ pub(crate) enum Membership {
     /// The node does not keep a marker, so this client times its quarantine. But the marker of
     /// another node shows that holders may rely on a longer `maxExpiration`.
     ShortQuarantine(ConfigMismatch),
+    /// The server is a member, but its quarantine was shorter than this client's TTL. A lock that it
+    /// has lost may be valid for this much longer.
+    LongerQuarantine(Duration),
     /// The server belongs to the client's fleet and node set.
     Member {
         /// After the client has switched fleets, how much longer the locks of its previous fleet
@@ -145,6 +148,8 @@ pub(crate) enum Rejection {
     MixedList(usize),
     /// The client has switched to another fleet. Locks of the old one may be valid for this long.
     NewFleet(Duration),
+    /// The node's quarantine was shorter than this client's TTL, which ends after this time.
+    LongerQuarantine(Duration),
     /// The counter is not above the tokens of the client's earlier fleet.
     LowToken,
     /// The node may have lost locks that are still valid.
@@ -161,6 +166,7 @@ impl Rejection {
                 | Self::Eviction(_)
                 | Self::Unjudged
                 | Self::NewFleet(_)
+                | Self::LongerQuarantine(_)
                 | Self::ClockMoved(_)
                 | Self::ClockUnwatched(_)
                 | Self::ClockSettling
@@ -284,7 +290,11 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         // A quarantine never holds up an extension.
         Membership::ShortQuarantine(mismatch) if !grant.is_extension => Err(Rejection::Foreign(mismatch)),
-        Membership::Unjudged | Membership::Unguarded | Membership::ShortQuarantine(_) => Ok(()),
+        Membership::LongerQuarantine(wait) if !grant.is_extension => Err(Rejection::LongerQuarantine(wait)),
+        Membership::Unjudged
+        | Membership::Unguarded
+        | Membership::ShortQuarantine(_)
+        | Membership::LongerQuarantine(_) => Ok(()),
         Membership::Member { wait, token_floor } => validate_after_earlier_fleet(grant, wait, token_floor),
     }
 }
@@ -395,6 +405,7 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Member { wait, .. } if !wait.is_zero() => Err(Rejection::NewFleet(wait)),
         Membership::ShortQuarantine(_) => Err(Rejection::Forgetful),
+        Membership::LongerQuarantine(wait) => Err(Rejection::LongerQuarantine(wait)),
         _ => Ok(()),
     }
 }

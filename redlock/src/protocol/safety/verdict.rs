@@ -8,11 +8,14 @@
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use super::fleet::{Candidate, Home, Leases, ProbedMarker};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
 use super::restart::{ConfigMismatch, NodeSets, ObservedNode, RestartGuard, mismatch_except_fleet};
 use super::validation::Membership;
-use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
+use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster, Ttl, micros};
+use crate::protocol::DriftFactor;
 
 /// The incarnation and configuration from the marker that a node had when it replied.
 pub(crate) type MarkerId = (Incarnation, NodeSetConfig);
@@ -60,6 +63,8 @@ struct Record {
     /// The last server at this address that was judged to be a member. It is used to notice when a
     /// new server takes over.
     voter: Option<Subject>,
+    /// When the [longer quarantine](Verdicts::covering) of the server with this incarnation ends.
+    longer_quarantine: Option<(Incarnation, Instant)>,
 }
 
 /// The reply to a probe.
@@ -93,6 +98,8 @@ pub(crate) struct Effects {
 #[derive(Debug)]
 pub(crate) struct Verdicts {
     guard: RestartGuard,
+    /// How long after the end of a node's quarantine this client still ignores its grants.
+    extra_quarantine: Duration,
     /// Whether to detect servers that return to an address. This is off for read-only clients,
     /// which cannot quarantine such a server and would exclude it forever.
     keeps_history: bool,
@@ -113,7 +120,25 @@ impl Verdicts {
     ) -> Self {
         let nodes =
             addresses.map(|address| Record { address: address.to_owned(), ..Record::default() }).collect();
-        Self { guard, keeps_history, nodes, home: Home::default(), judged_by: None, mixed: None }
+        Self {
+            guard,
+            extra_quarantine: Duration::ZERO,
+            keeps_history,
+            nodes,
+            home: Home::default(),
+            judged_by: None,
+            mixed: None,
+        }
+    }
+
+    /// Prolongs each quarantine for this client, so that it covers the client's default TTL.
+    ///
+    /// That TTL can exceed a `maxExpiration` that was adopted from the nodes. A holder of version
+    /// 0.3 with the same configuration relies on all of it, even if another program has since
+    /// given the emptied nodes a shorter quarantine.
+    pub(crate) fn covering(self, ttl: Ttl, drift: DriftFactor) -> Self {
+        let needed = ttl.get().saturating_add(drift.allowance(ttl));
+        Self { extra_quarantine: needed.saturating_sub(self.guard.quarantine), ..self }
     }
 
     /// Looks up the verdict for a reply with this marker, without contacting the node.
@@ -149,6 +174,12 @@ impl Verdicts {
         let Verdict::Member(judged) = verdict else { return Membership::Unjudged };
         if Some(judged) != subject || Some(judged.fleet) != self.home.fleet {
             return Membership::Unjudged;
+        }
+
+        if let Some((_, end)) = self.nodes[node].longer_quarantine
+            && now < end
+        {
+            return Membership::LongerQuarantine(end.saturating_since(now));
         }
 
         let wait = self.home.waits_until.saturating_since(now);
@@ -237,9 +268,47 @@ impl Verdicts {
                 "a server votes before its probe"
             );
             self.record_verdict(node, verdict, &mut effects);
+            self.nodes[node].longer_quarantine = self.longer_quarantine(node, observed.status, now);
         }
 
         (judgement, effects)
+    }
+
+    /// The incarnation of a probed server and the end of its [longer quarantine](Self::covering),
+    /// if it needs one.
+    fn longer_quarantine(
+        &self,
+        node: usize,
+        status: MemoryStatus,
+        now: Instant,
+    ) -> Option<(Incarnation, Instant)> {
+        // Whoever runs `init` states that no lock is held.
+        let marker = status.marker()?;
+        if self.extra_quarantine.is_zero() || marker.skipped_quarantine {
+            return None;
+        }
+
+        // Without the node's time, assume that its quarantine has only just begun.
+        let probed = self.probed(node, status)?;
+        let since_probe = micros(now.saturating_since(probed.at));
+        let began = marker.until.saturating_sub(micros(self.guard.quarantine));
+        let node_time = probed.time.map_or(began, |time| time.saturating_add(since_probe));
+
+        let node_end = marker.until.saturating_add(micros(self.extra_quarantine));
+        let mut end = now.saturating_add(Duration::from_micros(node_end.saturating_sub(node_time)));
+
+        // The quarantine of an admitted node is over, so a clock that was set back must not prolong
+        // the wait.
+        if status.may_grant() {
+            end = end.min(now.saturating_add(self.extra_quarantine));
+        }
+        if let Some((incarnation, earlier_end)) = self.nodes[node].longer_quarantine
+            && incarnation == marker.incarnation
+        {
+            end = end.min(earlier_end);
+        }
+
+        Some((marker.incarnation, end))
     }
 
     /// Stores a node's verdict, and adds its consequences to `effects`.

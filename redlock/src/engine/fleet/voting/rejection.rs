@@ -103,6 +103,14 @@ pub(crate) fn error(
                 wait.as_secs() + 1
             ),
         ),
+        Rejection::LongerQuarantine(wait) => (
+            NodeErrorKind::NotReady,
+            format!(
+                "new, restarted or flushed, and its quarantine was shorter than this client's expiration \
+                 (ttl); its vote will count in {}s",
+                wait.as_secs() + 1
+            ),
+        ),
         Rejection::LowToken => (
             NodeErrorKind::NotReady,
             "its fencing counters are being raised above the tokens of the old fleet".to_owned(),

@@ -103,9 +103,10 @@ impl RestartGuardState {
     ) -> Self {
         let &Settings { ttl, max_ttl, drift_factor: drift, node_set, .. } = settings;
         let rules = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
+        let verdicts = Verdicts::new(rules, nodes.iter().map(|node| node.address()), !settings.is_read_only);
         let state = State {
             clocks: Clocks::new(quorum, rules.quarantine, ttl, drift),
-            verdicts: Verdicts::new(rules, nodes.iter().map(|node| node.address()), !settings.is_read_only),
+            verdicts: verdicts.covering(ttl, drift),
             total_loss: None,
             nodes: vec![NodeRecord::default(); quorum.nodes()],
             short_quarantines: ShortQuarantines::default(),

@@ -71,11 +71,38 @@ fn holder_with_a_long_ttl_stops_within_the_quarantine_of_another_program() {
 
     first.cut(0);
     world.nodes[0].crash_losing_memory();
-    let _other_program = world.client_with(|builder| builder.ttl(SHORT_TTL));
-    let second = world.client_with(|builder| builder.ttl(LONG_TTL));
+    let other_program = world.client_with(|builder| builder.ttl(SHORT_TTL));
 
-    let _next = world.wait_for_lock(&second, DEFAULT * 2).unwrap();
+    let _next = world.wait_for_lock(&other_program, DEFAULT * 2).unwrap();
     assert!(!guard.is_valid());
+}
+
+#[test]
+fn long_ttl_is_waited_out_after_the_shorter_quarantine_of_another_program() {
+    for rival_starts_after in [Duration::ZERO, DEFAULT * 2] {
+        let world = World::with_max_ttl(1, LONG_TTL);
+        let first = world.client_with(|builder| builder.ttl(LONG_TTL).max_ttl(LONG_TTL));
+        let guard = world.wait_for_lock(&first, DEFAULT).unwrap();
+
+        first.cut(0);
+        world.nodes[0].crash_losing_memory();
+        let crashed = world.sim.now();
+        let _other_program = world.client_with(|builder| builder.ttl(SHORT_TTL));
+        world.sim.advance(rival_starts_after);
+        let second = world.client_with(|builder| builder.ttl(LONG_TTL));
+
+        let _next = world.wait_for_lock(&second, MAX_TTL).unwrap();
+        assert!(!guard.is_valid());
+        assert!(world.since(crashed) < LONG_TTL + DEFAULT);
+    }
+}
+
+#[test]
+fn long_ttl_needs_no_wait_after_init() {
+    let world = World::with_max_ttl(1, DEFAULT);
+    let client = world.client_with(|builder| builder.ttl(LONG_TTL));
+
+    drop(world.wait_for_lock(&client, SECOND).unwrap());
 }
 
 #[test]
