@@ -89,7 +89,7 @@ use startup::WaitFor;
 /// | `stop_margin` above half of the TTL | Warning. A margin of about two thirds of the TTL or more would stop a healthy holder, so it is reduced to at most half of the TTL | A TTL of twice the margin |
 /// | `at_risk` with a margin of about two thirds of the TTL or more | Warning. `at_risk` completes even though renewals succeed | A TTL of twice the margin |
 /// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for individual locks |
-/// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |
+/// | A TTL above 30 s, with `maxExpiration` read from the nodes or not set | Warning. The lock is valid for only 30 s after each renewal | `max_ttl` (`--max-ttl`) on every client |
 /// | Behind Sentinel, a leader with a TTL below 4 s, and a `takeoverDelay` above half of it | Warning. A replica that hangs can stop the leader | A TTL of 4 s, or a shorter delay |
 /// | `hold_at_least` above `once_per` | Warning. The job cannot start when it is due | `once_per` alone |
 /// | The TTL, or `hold_at_least`, above `maxExpiration` | Error | Shorter times, or a greater `maxExpiration` |
@@ -319,8 +319,14 @@ impl LocksBuilder {
     ///
     /// A client that sets none adopts a stored value of 30 s or more, and keeps its default TTL.
     /// The nodes keep its locks for their whole TTL, but each renewal is valid for at most 30 s,
-    /// because the nodes can forget the value. If they do, and a program with another default
-    /// reaches them first, running clients must be restarted. Setting the value avoids both.
+    /// because the nodes can forget the value. The first such lock logs the warning "settings
+    /// conflict". After a node's quarantine, the client also waits for the time by which its
+    /// default TTL exceeds the stored value.
+    ///
+    /// **Set a value above 30 s in every program that uses these servers.** If they lose their
+    /// data, the first client to reach them stores its own value. Running clients with another one
+    /// are then refused, even if they had only adopted it. If they had set it, a lock that they
+    /// hold can also get a second holder.
     pub fn max_ttl(mut self, max: Duration) -> Self {
         self.max_ttl = Some(max);
         self.settings.max_ttl_source = MaxTtlSource::Client;

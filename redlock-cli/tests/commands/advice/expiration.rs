@@ -14,6 +14,14 @@ fn expiration_can_be_raised() {
 }
 
 #[test]
+fn capped_validity_is_reported() {
+    let fleet = fleet(1);
+
+    run_with(&fleet, "expiration = '60s'").exits(0).reports("valid for only 30s instead of 60s");
+    assert_eq!(run_with(&fleet, "expiration = '30s'").exits(0).stderr, "");
+}
+
+#[test]
 fn long_expiration_can_be_lowered() {
     let fleet = RedisFleet::start(1).unwrap();
     finish(configured(&fleet.urls(), "expiration = '60s'", &["init", "--yes"])).exits(0);

@@ -17,8 +17,8 @@ impl Lock {
         let conflicts = &client.driver.conflicts;
 
         let (valid, surplus) = client.settings.split_ttl(ttl);
-        if !surplus.is_zero() && client.settings.max_ttl_source.needs_marker() {
-            let max = client.settings.max_ttl.get();
+        if !surplus.is_zero() {
+            let max = client.settings.ttl_limit().get();
             conflicts.warn(Conflict::UnstatedMaxTtl { ttl: ttl.get(), valid: valid.get(), max });
         }
 

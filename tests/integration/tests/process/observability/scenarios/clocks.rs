@@ -21,7 +21,7 @@ fn fleet_with_clocks() -> RedisFleet {
 pub(super) fn the_clock_of_a_node_jumps(stage: &Stage) {
     let fleet = fleet_with_clocks();
     let links: Vec<_> = fleet.iter().map(|server| faulty(server, true)).collect();
-    let builder = Locks::builder().ttl(LONG).node_timeout(NODE_TIMEOUT);
+    let builder = Locks::builder().ttl(LONG).max_ttl(LONG).node_timeout(NODE_TIMEOUT);
     let locks = stage
         .init(links.iter().fold(builder, |builder, link| builder.node(Arc::clone(link) as Arc<dyn Node>)));
     let node = fleet.server(0).address();
