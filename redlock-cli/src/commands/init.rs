@@ -86,7 +86,7 @@ impl Args {
 
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "Are you sure that no client holds a lock on these nodes?", refused)?;
-        if !self.yes {
+        if !self.yes && !self.force {
             // A client may have acquired a lock while the question was open.
             traces = Traces::find(&builder, &nodes).await?;
         }

@@ -1,5 +1,6 @@
-//! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no
-//! member, a stray address, and an unprotected failover. The end of the last one is shown too.
+//! Shows five of the library's warnings without `--log`: conflicting settings, a server that is no
+//! member, a misconfigured server, a stray address, and an unprotected failover. The end of the
+//! last one is shown too.
 //!
 //! Locks work in these cases, so the user would not notice them. Other events stay silent, because
 //! cron mails all output.
@@ -22,6 +23,8 @@ const PROTECTED_FAILOVER: &str = "failover_protected";
 const STRAY_ADDRESS: &str = "stray_address";
 const STALE_NAME: &str = "stale_name";
 const NOT_A_MEMBER: &str = "node_not_member";
+const PREFLIGHT_FAULT: &str = "preflight_fault";
+const UNFIT: &str = "node_unfit";
 
 static STATE: Mutex<State> = Mutex::new(State { seen: BTreeSet::new(), deferred: Some(Vec::new()) });
 
@@ -41,6 +44,11 @@ impl State {
             return true;
         }
 
+        // The start and the background checks report the same fault.
+        if matches!(fields.name, PREFLIGHT_FAULT | UNFIT) {
+            return self.seen.insert((fields.node, UNFIT, String::new()));
+        }
+
         self.seen.insert((fields.node, fields.name, fields.advice))
     }
 }
@@ -54,6 +62,7 @@ pub(super) fn collect() {
 
     let filter = Targets::new()
         .with_target("redlock::node", Level::INFO)
+        .with_target("redlock::locks", Level::WARN)
         .with_target("redlock::settings", Level::WARN);
     let subscriber = tracing_subscriber::registry().with(WarningLayer).with(filter);
     // Setting it fails only if another subscriber was set, and this program sets no other.
@@ -114,8 +123,17 @@ impl Fields {
             UNPROTECTED_FAILOVER => Some(format!("warning: {node}: {message}: {reason}; {advice}")),
             PROTECTED_FAILOVER => Some(format!("{node}: {message}")),
             NOT_A_MEMBER => Some(format!("warning: {node}: {reason}")),
+            PREFLIGHT_FAULT | UNFIT => Some(self.lost_vote()),
             _ => None,
         }
+    }
+
+    /// The warning about a misconfigured server.
+    fn lost_vote(&self) -> String {
+        let Self { node, reason, advice, .. } = self;
+        let reason = reason.strip_prefix(&format!("{node}: ")).unwrap_or(reason);
+        let arrow = if advice.is_empty() { "" } else { " -> " };
+        format!("warning: {node} does not vote: {reason}{arrow}{advice}")
     }
 }
 
@@ -123,8 +141,8 @@ impl Visit for Fields {
     fn record_str(&mut self, field: &Field, value: &str) {
         let text = match field.name() {
             "message" => &mut self.message,
-            "node" => &mut self.node,
-            "reason" => &mut self.reason,
+            "node" | "nodes" => &mut self.node,
+            "reason" | "finding" => &mut self.reason,
             "advice" => &mut self.advice,
             _ => return,
         };

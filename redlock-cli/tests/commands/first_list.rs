@@ -3,7 +3,7 @@
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet};
 
-use crate::support::{Finished, at, finish, fleet, on};
+use crate::support::{Finished, Process, at, finish, fleet, on};
 
 const REMEDY: &str = "stop all clients and run `redlock init`";
 const NOT_A_MEMBER: &str = "it is not a member";
@@ -116,4 +116,27 @@ fn stopped_or_restarted_member_causes_no_output() {
 
     fleet.server(2).restart().unwrap();
     assert_eq!(finish(on(&fleet, &["run", "job", "true"])).exits(0).stderr, "");
+}
+
+#[test]
+fn misconfigured_member_causes_one_warning() {
+    let fleet = fleet(3);
+    let faulty = fleet.server(2);
+    let assert_warns = |fault| {
+        // The job must outlast the checks of a server that replies after the start.
+        let mut job = Process::start(on(&fleet, &["run", "job", "head", "-n", "1"]));
+        job.wait_for_stderr(fault);
+        job.say("");
+
+        let ran = job.finish().exits(0).reports(&format!("warning: {} does not vote", faulty.address()));
+        assert_eq!(ran.stderr.lines().count(), 1, "{ran}");
+    };
+
+    faulty.command(&["ACL", "SETUSER", "locker", "-pexpire"]).unwrap();
+    assert_warns("+pexpire");
+
+    faulty.command(&["ACL", "SETUSER", "locker", "+pexpire"]).unwrap();
+    faulty.command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
+    faulty.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    assert_warns("allkeys-lru");
 }

@@ -2,7 +2,7 @@
 
 mod runbook;
 
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 use rustix::process::Signal;
 
 use crate::support::{Process, Sandbox, at, client, eventually, finish, fleet, listed, on, quick, unguarded};
@@ -127,6 +127,18 @@ fn wrong_settings_end_the_wait_at_once() {
         server.command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
     }
     finish(on(&fleet, &["wait", "--timeout", "1h"])).exits(78).reports("WRONGPASS");
+}
+
+#[test]
+fn missing_permission_or_wrong_kind_of_server_ends_the_wait() {
+    let fleet = fleet(3);
+    fleet.server(2).command(&["ACL", "SETUSER", "locker", "-pexpire"]).unwrap();
+    finish(on(&fleet, &["wait", "--timeout", "20"])).exits(78).reports("ACL SETUSER locker +pexpire");
+
+    let memcached = MemcachedServer::start().unwrap();
+    let mut nodes = fleet.urls();
+    nodes[2] = format!("redis://127.0.0.1:{}", memcached.port());
+    finish(at(&nodes, &["wait", "--timeout", "20"])).exits(78).reports("does not speak Redis's protocol");
 }
 
 #[test]

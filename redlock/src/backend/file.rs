@@ -33,8 +33,9 @@
 //! directories are refused while the restart guard is on. systemd-tmpfiles does not remove old
 //! files while a process uses the directory.
 //!
-//! A directory in memory, such as one below `/run`, loses its period records with each boot. So
-//! [`once_per`](crate::Lock::once_per) is refused there.
+//! A directory in memory loses its period records with each boot, so
+//! [`once_per`](crate::Lock::once_per) is refused there. The same goes for any directory below
+//! `/run`, unless it is on a volume from a disk.
 //!
 //! On Linux, waiters are woken through inotify(7). Where that is unavailable, they poll.
 //!
@@ -119,7 +120,7 @@ pub struct FileNode {
     env: Arc<dyn Env>,
     protections: Protections,
     guard_gap: Option<GuardGap>,
-    is_in_memory: bool,
+    is_cleared_at_boot: bool,
     opening: Arc<LazyDirectory>,
     /// Mutexes that make the requests for one name run one at a time, in the order in which they
     /// started.
@@ -170,7 +171,7 @@ impl FileNode {
         config.validate()?;
         let root = Root { path: config.directory()?, may_be_created: config.may_be_created() };
         let guard_gap = guard_gap(&config, &root)?;
-        let is_in_memory = file_system::is_path_in_memory(&root.path);
+        let is_cleared_at_boot = file_system::is_cleared_at_boot(&root.path);
         let address = config.address().into();
         let quarantine = config.quarantine.map(|timer| Quarantine::new(&address, &env, timer));
         let opening = LazyDirectory::new(root, config.given_machine().cloned(), quarantine, Arc::clone(&env));
@@ -181,7 +182,7 @@ impl FileNode {
             env,
             protections,
             guard_gap,
-            is_in_memory,
+            is_cleared_at_boot,
             opening: Arc::new(opening),
             turns: std::iter::repeat_with(Default::default).take(TURNS).collect(),
             watchers: Arc::default(),
@@ -431,7 +432,7 @@ impl Node for FileNode {
             descriptions: true,
             can_revoke: true,
             has_periods: true,
-            period_loss: self.is_in_memory.then_some(PeriodLoss::Reboot),
+            period_loss: self.is_cleared_at_boot.then_some(PeriodLoss::Reboot),
             guard_gap: self.guard_gap,
             ..Abilities::default()
         }

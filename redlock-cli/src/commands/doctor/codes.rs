@@ -40,6 +40,7 @@ codes! {
     BORROWED:
     CLOCK_OFFSET = "clock-offset",
     NODE_SET_CONFLICT = "node-set-conflict",
+    NOT_PERMITTED = "not-permitted",
     NO_QUORUM = "no-quorum",
     NO_RESTART_GUARD = "no-restart-guard",
     PENDING_CHANGE = "pending-change",

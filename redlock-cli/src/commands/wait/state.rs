@@ -131,9 +131,17 @@ impl NodeState {
     }
 }
 
-/// The error of a node that replies, and would grant if clients accepted its settings.
+/// The error of a node that replies, but cannot grant until somebody changes a setting.
 fn wrong_setting<'a>(report: &'a Report, address: &str) -> Option<&'a Finding> {
-    report.of(Severity::Error).find(|found| found.node.as_deref() == Some(address) && found.error().is_none())
+    report.of(Severity::Error).find(|found| found.node.as_deref() == Some(address) && is_about_setting(found))
+}
+
+/// Whether an error shows an unsafe setting, a missing permission, or a server of the wrong kind.
+fn is_about_setting(finding: &Finding) -> bool {
+    let Some(error) = finding.error() else { return true };
+
+    finding.code() == codes::NOT_PERMITTED
+        || matches!(error.kind, NodeErrorKind::Unsupported | NodeErrorKind::Protocol)
 }
 
 /// Whether the node takes part in an unfinished change of the node set.

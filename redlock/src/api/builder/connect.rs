@@ -35,6 +35,8 @@ impl LocksBuilder {
     /// A faulty node is logged and does not vote. It may be a replica or a server of the wrong kind,
     /// refuse the login or the TLS handshake, or fail the [preflight](crate::preflight) checks. Such
     /// nodes are an error only if too few others remain, or in [strict](LocksBuilder::strict) mode.
+    /// New nodes store the list of their first client. So while no node has a marker, a server of
+    /// the wrong kind or a failed check is an error too.
     /// A list that could give a lock two holders is always an error: one that names a server twice,
     /// or mixes two fleets, for example.
     ///
@@ -154,7 +156,8 @@ impl LocksBuilder {
             }
 
             let failed = replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect();
-            self.validate_probes(quorum, failed)?;
+            let is_founding = settings.restart_guard && start::would_found_fleet(&nodes);
+            self.validate_probes(quorum, failed, is_founding)?;
 
             // Complete the settings now that the probes have read the markers, which may supply
             // `maxExpiration`.
@@ -172,7 +175,8 @@ impl LocksBuilder {
             }
 
             let report = if self.protections.preflight() {
-                Some(self.pass_preflight(&driver, replies, &settings, wanted).await?)
+                let needs_every_node = self.strict || is_founding || matches!(wanted, WaitFor::All);
+                Some(self.pass_preflight(&driver, replies, &settings, needs_every_node).await?)
             } else {
                 None
             };
@@ -206,7 +210,7 @@ impl LocksBuilder {
         driver: &Driver,
         replies: Vec<Result<Identity, NodeError>>,
         settings: &Settings,
-        wanted: WaitFor,
+        needs_every_node: bool,
     ) -> Result<Report, BuildError> {
         let nodes = driver.nodes();
         let failed: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
@@ -224,7 +228,6 @@ impl LocksBuilder {
             }
         }
 
-        let needs_every_node = self.strict || matches!(wanted, WaitFor::All);
         let is_tolerated = !needs_every_node && report.allows_start_despite(&findings);
         if !findings.is_empty() && !is_tolerated {
             return Err(BuildError::Preflight { findings });
@@ -276,14 +279,20 @@ impl LocksBuilder {
     }
 
     /// Decides whether startup can continue without the nodes whose probes failed.
-    fn validate_probes(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
+    fn validate_probes(
+        &self,
+        quorum: Quorum,
+        failed: Vec<NodeError>,
+        is_founding: bool,
+    ) -> Result<(), BuildError> {
         let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
 
         // Waiting does not fix a permanent error. Tolerate one only if it merely costs that node's
         // vote, and the other nodes still form a quorum.
         let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
         let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
-        let are_tolerated = are_outvoted && lasting.iter().all(start::only_costs_a_vote);
+        let is_tolerated = if is_founding { start::refuses_access } else { start::only_costs_a_vote };
+        let are_tolerated = are_outvoted && lasting.iter().all(is_tolerated);
         if !lasting.is_empty() && !are_tolerated {
             return Err(BuildError::Misconfigured { nodes: lasting });
         }

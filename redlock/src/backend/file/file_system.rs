@@ -109,14 +109,43 @@ impl FileSystem {
 /// Whether a reboot clears the directory at this absolute path. One that does not exist yet will be
 /// created on the file system of its nearest ancestor.
 #[cfg(target_os = "linux")]
-pub(super) fn is_path_in_memory(directory: &Path) -> bool {
+pub(super) fn is_cleared_at_boot(directory: &Path) -> bool {
     let nearest = directory.ancestors().find_map(|ancestor| rustix::fs::statfs(ancestor).ok());
-    nearest.is_some_and(|found| FileSystem::with_magic(found.f_type).is_in_memory())
+    if nearest.is_some_and(|found| FileSystem::with_magic(found.f_type).is_in_memory()) {
+        return true;
+    }
+
+    // `/run` is not meant to outlast a boot even where it is on a disk, as in a container.
+    is_below_without_volume(directory, Path::new("/run"))
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) fn is_path_in_memory(_directory: &Path) -> bool {
+pub(super) fn is_cleared_at_boot(_directory: &Path) -> bool {
     false
+}
+
+/// Whether the directory is below `top`, and no volume is mounted at `top` or between the two.
+/// Links are followed.
+#[cfg(target_os = "linux")]
+fn is_below_without_volume(directory: &Path, top: &Path) -> bool {
+    let Some(existing) = directory.ancestors().find(|ancestor| ancestor.exists()) else { return false };
+    let Ok(missing) = directory.strip_prefix(existing) else { return false };
+    let Ok(resolved) = existing.canonicalize() else { return false };
+    if !resolved.join(missing).starts_with(top) {
+        return false;
+    }
+
+    let Some(outer_mount) = top.parent().and_then(mount_of) else { return false };
+    mount_of(&resolved) == Some(outer_mount)
+}
+
+/// Identifies the mount of a path by its device and its id. Before Linux 5.8, the id is always 0.
+#[cfg(target_os = "linux")]
+fn mount_of(path: &Path) -> Option<(u32, u32, u64)> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
+    Some((found.stx_dev_major, found.stx_dev_minor, found.stx_mnt_id))
 }
 
 /// The flag of statfs(2) on macOS for a file system that is stored on this machine.
@@ -188,6 +217,25 @@ mod tests {
         assert!(EXT4.has_own_locks() && TMPFS.has_own_locks());
         assert!(!FileSystem(0).has_own_locks());
         assert!(NETWORK.iter().all(|(magic, _)| !FileSystem(*magic).has_own_locks()));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_a_volume_or_a_link_leads_out_of_a_cleared_directory() {
+        let place = tempfile::tempdir().unwrap();
+        let root = place.path().canonicalize().unwrap();
+        let run = root.join("run");
+        assert!(is_below_without_volume(&run.join("lock/new"), &run));
+
+        std::fs::create_dir(&run).unwrap();
+        std::os::unix::fs::symlink(&run, root.join("into")).unwrap();
+        std::os::unix::fs::symlink(&root, run.join("out")).unwrap();
+        assert!(is_below_without_volume(&root.join("into/new"), &run));
+        assert!(!is_below_without_volume(&run.join("out/new"), &run));
+        assert!(!is_below_without_volume(&root.join("running"), &run));
+
+        // `/proc` stands in for a volume.
+        assert!(!is_below_without_volume(Path::new("/proc/new"), Path::new("/proc")));
     }
 
     #[test]

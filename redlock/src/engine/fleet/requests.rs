@@ -20,7 +20,7 @@ use crate::protocol::RequestKind;
 
 /// The most pages that are read for one list, in case a server's cursor never ends. This is enough
 /// for a billion Redis keys.
-const MAX_PAGES: usize = 1_000_000;
+pub(super) const MAX_PAGES: usize = 1_000_000;
 /// The minimum time that a node gets for one page of a list.
 const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum timeout for the requests of administrative operations, such as `init`.

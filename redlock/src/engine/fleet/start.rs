@@ -225,6 +225,36 @@ pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
     error.kind != NodeErrorKind::Foreign || error.cause == Cause::LaterMarker
 }
 
+/// Whether a client would store its list on these nodes: some have no marker, and none shows a
+/// trace of one. Nodes that have all restarted empty look the same, because they have lost their
+/// rosters too.
+///
+/// A mistake in that list outlasts its correction, so a sign of one must stop the start.
+pub(crate) fn would_found_fleet(nodes: &[Arc<dyn Node>]) -> bool {
+    let mut has_new_node = false;
+    for node in nodes {
+        match node.memory_status() {
+            MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)) => return false,
+            MemoryStatus::Unmarked(None) => has_new_node = true,
+            MemoryStatus::Unknown | MemoryStatus::Unguarded => {}
+        }
+    }
+    has_new_node
+}
+
+/// Whether the node refuses the login or the TLS handshake. That is no sign of a wrong address,
+/// because it can happen to one node during a change of credentials.
+pub(crate) fn refuses_access(error: &NodeError) -> bool {
+    matches!(error.kind, NodeErrorKind::Denied | NodeErrorKind::Tls)
+}
+
+/// Whether the error shows a server of the wrong kind or version, or a missing permission. Unlike
+/// an outage, a failover or a change of credentials, these are no part of normal operation.
+pub(crate) fn is_misconfiguration(error: &NodeError) -> bool {
+    matches!(error.kind, NodeErrorKind::Unsupported | NodeErrorKind::Protocol)
+        || matches!(error.cause, Cause::NoPermission | Cause::LaterMarker)
+}
+
 /// The placeholder for a probe that is still pending.
 fn no_reply_yet(node: &dyn Node) -> NodeError {
     let detail = "no reply yet";

@@ -44,18 +44,16 @@ async fn keep_reporting(
     mut statuses: Vec<NodeStatus>,
     mut warnings: Vec<NodeWarnings>,
 ) {
-    let mut pause = INTERVAL;
+    // Report a server that failed the checks of the start at once. Otherwise a restart of the
+    // client would resolve the alert about it.
+    let mut pause = if driver.checks.has_refused() { Duration::ZERO } else { INTERVAL };
     loop {
         driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
         let (report, outlooks) = Box::pin(preflight::run_on_driver(driver, criteria)).await;
         let obstacles = report.readiness().obstacles;
 
-        for (index, (node, status)) in driver.nodes().iter().zip(&mut statuses).enumerate() {
-            // Skip servers that failed vetting. They cannot vote, and vetting has already logged
-            // why.
-            if !driver.checks.is_unfit(index) {
-                report_safety(&report, node.address(), status);
-            }
+        for (node, status) in driver.nodes().iter().zip(&mut statuses) {
+            report_safety(&report, node.address(), status);
             report_fault(&obstacles, &**node, status);
         }
 
@@ -96,9 +94,9 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
     status.set(Some(NodeFault::of(error.kind)));
 }
 
-/// Updates the node's "unsafe" flag. A node is unsafe if it has passed vetting, but now has a
-/// problem that would keep a new client from starting, such as eviction. The flag is left unchanged
-/// if the node could not be examined.
+/// Updates the node's "unsafe" flag. A node is unsafe if it could grant, but has a setting for
+/// which a new client ignores it, such as eviction. The flag is left unchanged if the node could
+/// not be examined.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
     if !report.is_examined(node) {
         return;

@@ -170,3 +170,16 @@ fn half_of_the_nodes_in_a_later_set_stop_a_start() {
     let result = fleet.run(fleet.builder(0..4).build());
     assert!(matches!(result, Err(BuildError::NodeSetChanged { ours: 0, theirs: 1 })), "{result:?}");
 }
+
+#[test]
+fn init_gives_each_page_of_a_list_its_own_timeout() {
+    let fleet = Fleet::new(3);
+    fleet.stores[0].flush();
+    fleet.server(1).empty_pages = 20;
+
+    fleet.delay(1..2, Call::List, 60 * SECOND);
+    assert!(matches!(fleet.run(fleet.builder(0..3).init()), Err(BuildError::LocksHeld { .. })));
+
+    fleet.delay(1..2, Call::List, SECOND);
+    fleet.run(fleet.builder(0..3).init()).unwrap();
+}

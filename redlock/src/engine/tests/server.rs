@@ -42,6 +42,8 @@ pub(super) struct State {
     pub(super) hides_counter_bound: bool,
     /// Replaces the present reading of the store's clock.
     pub(super) clock: Option<ClockReading>,
+    /// The number of empty pages in front of the list of locks.
+    pub(super) empty_pages: usize,
     pub(super) failures: HashMap<Call, NodeErrorKind>,
     /// The time from the effect of a request to its reply.
     pub(super) delays: HashMap<Call, Duration>,
@@ -65,6 +67,16 @@ impl Server {
 
     fn store(&self) -> Arc<dyn Node> {
         Arc::clone(&self.stores[self.state().store])
+    }
+
+    fn list_after(self: Arc<Self>, empty_pages: usize) -> NodeFuture<NamePage> {
+        if empty_pages == 0 {
+            return self.serve(Call::List, self.store().list());
+        }
+
+        let server = Arc::clone(&self);
+        let next: NodeFuture<NamePage> = Box::pin(async move { server.list_after(empty_pages - 1).await });
+        self.serve(Call::List, Box::pin(async { Ok(NamePage::new(Vec::new(), Some(next))) }))
     }
 
     fn serve<T: Send + 'static>(&self, call: Call, request: NodeFuture<T>) -> NodeFuture<T> {
@@ -151,7 +163,8 @@ impl wrapper::NodeWrapper for Server {
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
-        self.serve(Call::List, self.store().list())
+        let empty_pages = self.state().empty_pages;
+        self.list_after(empty_pages)
     }
 
     fn list_periods(self: Arc<Self>, scope: PeriodScope) -> NodeFuture<NamePage> {

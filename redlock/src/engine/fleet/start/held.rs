@@ -5,13 +5,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, join_all, select};
+use futures::future::join_all;
 
+use crate::engine::dispatch::reply_within;
+use crate::engine::fleet::requests::MAX_PAGES;
 use crate::env::Env;
 use crate::id::LockName;
 use crate::node::{Cause, Node, NodeError, NodeErrorKind};
 
-/// The minimum time that a node gets to list its locks.
+/// The minimum time that a node gets for one request.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause before asking a node for its locks again after it reported "not ready".
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -25,41 +27,22 @@ pub(crate) async fn held_locks(
     nodes: &[Arc<dyn Node>],
     node_timeout: Duration,
 ) -> Vec<Result<Vec<LockName>, NodeError>> {
-    // Allow one timeout for listing the names, and one for inspecting them.
     let timeout = node_timeout.saturating_mul(2).max(MIN_TIMEOUT);
     join_all(nodes.iter().map(|node| held_on(env, node, timeout))).await
 }
 
-/// Like [`find_held`], within a timeout.
-async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Result<Vec<LockName>, NodeError> {
-    let held = Box::pin(find_held(env, node));
-    let timer = env.sleep_until(env.now().saturating_add(timeout));
-
-    match select(held, timer).await {
-        Either::Left((held, _)) => held,
-        Either::Right(_) => {
-            let detail = format!("its locks were not listed within {timeout:?}");
-            Err(NodeError::not_applied(&node.address().into(), NodeErrorKind::Timeout, detail))
-        }
-    }
-}
-
 /// The locks that are held on a node, among the first [`MAX_INSPECTED`] names that it lists.
-/// The caller must set a timeout, because the retries have no limit.
-async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
-    let mut names = loop {
-        match known_names(node).await {
-            // Retry after a pause. Another client has changed the marker, and the backend is
-            // rereading it.
-            Err(error) if error.kind == NodeErrorKind::NotReady => {
-                env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await;
-            }
-            names => break names?,
-        }
-    };
+///
+/// The timeout applies to each request, because a Redis with many other keys needs many pages.
+async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Result<Vec<LockName>, NodeError> {
+    let mut names = names_when_ready(env, node, timeout).await?;
     names.truncate(MAX_INSPECTED);
 
-    let replies = join_all(names.iter().map(|name| Arc::clone(node).inspect(name.clone()))).await;
+    let address = node.address().into();
+    let inspect =
+        |name: &LockName| reply_within(env, &address, timeout, Arc::clone(node).inspect(name.clone()));
+    let replies = join_all(names.iter().map(inspect)).await;
+
     let mut held = Vec::new();
     for (name, reply) in names.into_iter().zip(replies) {
         match reply {
@@ -75,17 +58,49 @@ async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>,
     Ok(held)
 }
 
-/// The names that a node lists. A node in quarantine may have forgotten others.
-async fn known_names(node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
+/// As [`known_names`], but waits up to `timeout` for a node that is not ready. Another client may
+/// have changed the marker, which the backend then rereads.
+async fn names_when_ready(
+    env: &dyn Env,
+    node: &Arc<dyn Node>,
+    timeout: Duration,
+) -> Result<Vec<LockName>, NodeError> {
+    let deadline = env.now().saturating_add(timeout);
+    loop {
+        match known_names(env, node, timeout).await {
+            Err(error) if error.kind == NodeErrorKind::NotReady && env.now() < deadline => {
+                env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await;
+            }
+            names => return names,
+        }
+    }
+}
+
+/// The names that a node lists, until there are enough to inspect. A node in quarantine may have
+/// forgotten others.
+async fn known_names(
+    env: &dyn Env,
+    node: &Arc<dyn Node>,
+    timeout: Duration,
+) -> Result<Vec<LockName>, NodeError> {
+    let address = node.address().into();
     let mut names = Vec::new();
-    let mut next = Some(Arc::clone(node).list());
-    while let Some(request) = next {
-        let page = match request.await {
-            Err(error) if error.cause == Cause::Quarantined => break,
+    let mut request = Arc::clone(node).list();
+
+    for _ in 0..MAX_PAGES {
+        let page = match reply_within(env, &address, timeout, request).await {
+            Err(error) if error.cause == Cause::Quarantined => return Ok(names),
             page => page?,
         };
         names.extend(page.names);
-        next = page.next;
+
+        match page.next {
+            Some(next) if names.len() < MAX_INSPECTED => request = next,
+            _ => return Ok(names),
+        }
     }
-    Ok(names)
+
+    // The error must be transient, because `init` ignores nodes that can never list their locks.
+    let detail = format!("its locks were not listed within {MAX_PAGES} pages");
+    Err(NodeError::not_applied(&address, NodeErrorKind::Timeout, detail))
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::deadline::before;
+use crate::engine::fleet::start::is_misconfiguration;
 use crate::engine::fleet::voting::preflight::{self, Criteria, OneLine, Report};
 use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver, Probed};
@@ -67,7 +68,14 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
             continue;
         }
 
-        let result = vet(driver, node, criteria, strict).await;
+        let timeout = driver.node_timeout.max(RETRY_INTERVAL);
+        let reply = driver.probe_each([node], timeout).await.pop().map(|(_, reply)| reply);
+        let is_misconfigured = matches!(&reply, Some(Err(error)) if is_misconfiguration(error));
+        let result = match reply {
+            Some(Ok(identity)) => vet(driver, node, identity, criteria, strict).await,
+            Some(Err(error)) => vet_after_failed_probe(driver, node, error, criteria, strict).await,
+            None => CheckState::Due,
+        };
         pause = match result {
             CheckState::Away(_) => MIN_PAUSE,
             _ => (pause * 2).clamp(MIN_PAUSE, MAX_PAUSE),
@@ -76,7 +84,11 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
         if let CheckState::Unfit(error) = &result
             && logged.as_ref() != Some(error)
         {
-            log_unfit(driver, node, error);
+            if is_misconfigured || is_misconfiguration(error) {
+                events::node_unfit(&error.node, &error.detail);
+            } else {
+                log_unfit(driver, node, error);
+            }
             logged = Some(error.clone());
         }
         if result != CheckState::Passed {
@@ -107,14 +119,16 @@ fn log_unfit(driver: &Driver, node: usize, error: &NodeError) {
     events::node_foreign(Route::Queued, &error.node, &error.detail);
 }
 
-/// Tries once to vet the node's server. Its marker is judged as a side effect of the probe.
-async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) -> CheckState {
-    let timeout = driver.node_timeout.max(RETRY_INTERVAL);
-    let Some((_, reply)) = driver.probe_each([node], timeout).await.pop() else { return CheckState::Due };
-    let server = match reply {
-        Ok(identity) => Probed { identity, incarnation: driver.nodes()[node].incarnation() },
-        Err(error) => return vet_after_failed_probe(driver, node, error, criteria, strict).await,
-    };
+/// Tries once to vet a server that has replied to a probe. Its marker was judged as a side effect
+/// of that probe.
+async fn vet(
+    driver: &Driver,
+    node: usize,
+    identity: Identity,
+    criteria: Option<Criteria>,
+    strict: bool,
+) -> CheckState {
+    let server = Probed { identity, incarnation: driver.nodes()[node].incarnation() };
 
     // A process that has passed before is not examined again.
     let is_new = !driver.checks.observe(node, server.processes());
@@ -201,6 +215,11 @@ pub(crate) fn conclude(
 
     let refused = report.refused(strict);
     if !refused.is_empty() {
+        // Once an evicting server is corrected, its votes must wait for the locks that it has lost.
+        if let Some(finding) = report.eviction(address) {
+            driver.checks.record_refused_eviction(node, finding);
+        }
+
         driver.checks.refuse(node, server);
         let detail = OneLine(&refused).to_string();
         let error = NodeError::not_applied(&address.into(), NodeErrorKind::Unsupported, detail);

@@ -120,6 +120,7 @@ scenarios! {
         #[ignore = "second tier: needs real time"]
         eviction_at_run_time_is_reported_once,
         late_node_is_unsupported,
+        node_that_evicts_at_the_start_is_unsafe,
         two_latecomers_are_one_server,
         duplicate_server_is_reported_once,
         a_prefix_has_no_effect,

@@ -247,8 +247,13 @@ impl Report {
         let problems =
             self.of(Severity::Error).chain(self.of(Severity::Warning)).filter(|found| !found.is_tolerated);
         let warnings = problems.filter(|found| is_configuration_problem(found) || refuses_writes(found));
+        let (faults, warnings): (Vec<_>, Vec<_>) = warnings.partition(|found| is_misconfigured_node(found));
 
-        for Paragraph { code, text, advice, nodes } in paragraphs(warnings) {
+        for fault in faults {
+            let node = fault.node.as_deref().unwrap_or_default();
+            events::preflight_fault(node, fault.code(), fault.text(), fault.advice().unwrap_or_default());
+        }
+        for Paragraph { code, text, advice, nodes } in paragraphs(warnings.into_iter()) {
             events::preflight_warning(&join(&nodes), code, text, advice.unwrap_or_default());
         }
     }
@@ -328,6 +333,15 @@ fn is_passed_clock(finding: &Finding, node: &str) -> bool {
 fn only_costs_a_vote(finding: &Finding) -> bool {
     let is_misdirected = finding.is(Code::SeveralStores) || finding.is(Code::WrongServer);
     finding.node.is_some() && !is_misdirected && finding.error().as_ref().is_none_or(start::only_costs_a_vote)
+}
+
+/// Whether a node has no vote because of its settings, its kind or a missing permission.
+fn is_misconfigured_node(finding: &Finding) -> bool {
+    if finding.node.is_none() || finding.severity() != Severity::Error {
+        return false;
+    }
+
+    finding.is(Code::NotPermitted) || finding.error().as_ref().is_none_or(start::is_misconfiguration)
 }
 
 fn refuses_writes(finding: &Finding) -> bool {

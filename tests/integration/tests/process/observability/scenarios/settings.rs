@@ -52,6 +52,19 @@ pub(super) fn late_node_is_unsupported(stage: &Stage) {
     assert!(said.field("reason").contains("noeviction"), "{said:?}");
 }
 
+pub(super) fn node_that_evicts_at_the_start_is_unsafe(stage: &Stage) {
+    let fleet = fleet(3);
+    let evicting = fleet.server(0);
+    for (setting, value) in [("maxmemory", "1gb"), ("maxmemory-policy", "allkeys-lru")] {
+        evicting.command(&["CONFIG", "SET", setting, value]).unwrap();
+    }
+
+    let _locks = stage.build(support::builder(&fleet));
+    eventually("it counts as unsafe", || {
+        stage.recorder.value("redlock_node_unsafe", &[("node", &evicting.address())]) == 1.0
+    });
+}
+
 /// The server hangs while the client starts, so the start misses the duplicate.
 pub(super) fn two_latecomers_are_one_server(stage: &Stage) {
     let fleet = fleet(4);
