@@ -167,7 +167,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Lock node {{ $labels.node }} has a setting that can lose held locks, such as eviction"
-          description: "New clients refuse to start. If it evicts keys, running ones take no new locks from it. `redlock doctor` says what to change."
+          description: "New clients ignore the node, and start only if the others form a quorum. If it evicts keys, running ones take no new locks from it. `redlock doctor` says what to change."
       - alert: RedlockNodeNeedsAttention
         # A restarted client needs over five minutes to warn again near a threshold, which must not
         # resolve the alert.
