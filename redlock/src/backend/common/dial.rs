@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, TryFutureExt as _};
 use tokio::net::TcpStream;
 
 use super::access::Access;
@@ -224,7 +224,8 @@ impl Dialer {
 
         loop {
             if let Some(address) = untried.next() {
-                attempts.push(connect(address));
+                attempts
+                    .push(connect(address).inspect_err(move |error| self.on_connect_error(address, error)));
             }
 
             // The last attempt gets no timer. A tiny delay has always passed already, so the loop
@@ -245,6 +246,13 @@ impl Dialer {
         }
 
         Err(connect_failure(&errors))
+    }
+
+    fn on_connect_error(&self, address: SocketAddr, error: &io::Error) {
+        // The server has stopped, and may return with TLS.
+        if error.kind() == io::ErrorKind::ConnectionRefused {
+            self.plain_addresses.remove(address);
+        }
     }
 
     #[cfg(unix)]

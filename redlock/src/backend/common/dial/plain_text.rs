@@ -2,7 +2,9 @@
 //!
 //! If a URL lacks the `s` of its scheme, the login would cross the network in plain text before the
 //! server could refuse it. So without TLS, an address gets its first password only after it has
-//! replied to a harmless request. Later connections to that address skip the check.
+//! replied to a harmless request. Later connections to that address skip the check, until it
+//! refuses one. So a port that turns to TLS still gets the password if it was never seen closed, as
+//! behind a proxy.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -37,6 +39,10 @@ impl PlainAddresses {
             addresses.pop_front();
         }
         addresses.push_back(address);
+    }
+
+    pub(super) fn remove(&self, address: SocketAddr) {
+        lock(&self.0).retain(|&known| known != address);
     }
 }
 
@@ -82,10 +88,12 @@ impl Dialer {
 }
 
 /// Sends `request`, and succeeds if the server replies. A TLS port that gets plain text closes the
-/// connection or sends an alert instead.
+/// connection, or sends an alert or an HTTP error instead.
 pub(super) async fn expect_reply(stream: Stream, request: &[u8]) -> Result<(), Failure> {
     /// The first byte of a TLS record with an alert.
     const TLS_ALERT: u8 = 0x15;
+    /// The first byte of `HTTP/1.1 400`. No store begins its reply to a greeting with it.
+    const HTTP_STATUS: u8 = b'H';
 
     let mut stream = stream.boxed();
     let written = stream.write_all(request).await;
@@ -93,8 +101,41 @@ pub(super) async fn expect_reply(stream: Stream, request: &[u8]) -> Result<(), F
     let first_byte = stream.read_u8().await;
 
     match written.and(flushed).and(first_byte) {
-        Ok(first) if first != TLS_ALERT => Ok(()),
+        Ok(first) if first != TLS_ALERT && first != HTTP_STATUS => Ok(()),
         _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")
             .with_cause(Cause::SchemeInDoubt)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::common::access::Access;
+    use crate::backend::common::fixture::{ManualEnv, in_time, listen, refusing, socket_address};
+
+    #[tokio::test]
+    async fn http_error_is_no_reply_in_plain_text() {
+        for (reply, is_plain) in [("VERSION 1.6\r\n", true), ("HTTP/1.1 400 Bad Request\r\n", false)] {
+            let server = listen(move |mut stream| async move {
+                stream.read_u8().await.ok()?;
+                stream.write_all(reply.as_bytes()).await.ok()
+            })
+            .await;
+
+            let stream = TcpStream::connect(socket_address(&server)).await.unwrap();
+            let outcome = in_time(expect_reply(Stream::Tcp(stream), b"?")).await;
+            assert_eq!(outcome.is_ok(), is_plain, "{reply}");
+        }
+    }
+
+    #[tokio::test]
+    async fn address_is_forgotten_when_it_refuses_a_connection() {
+        let (server, _reserved) = refusing().await;
+        let address = socket_address(&server);
+        let dialer = Dialer::new(&Access::default(), Default::default(), &(ManualEnv::new() as _)).unwrap();
+        dialer.plain_addresses.insert(address);
+
+        assert!(in_time(dialer.open_tcp(vec![address])).await.is_err());
+        assert!(!dialer.plain_addresses.contains(address));
     }
 }

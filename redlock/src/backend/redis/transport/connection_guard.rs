@@ -80,8 +80,8 @@ impl ConnectionGuard {
     }
 
     /// Checks that the server speaks Redis's protocol in plain text, if it would otherwise get a
-    /// password without TLS, or if the URL's scheme is in doubt. Each address is checked once. Call
-    /// this before logging in.
+    /// password without TLS, or if the URL's scheme is in doubt. An address is checked again only
+    /// after it has refused a connection. Call this before logging in.
     pub(crate) async fn verify_protocol(
         &self,
         dialer: &Dialer,
