@@ -16,9 +16,9 @@ use crate::log;
 pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
     // A name that comes from `find` is spelled like its file, however odd that is.
     let path = Path::new(OsStr::from_bytes(name.as_bytes()));
-    let is_program = is_executable(path);
+    let is_data = path.exists() && !is_executable(path);
     if let Some(damage) = name.likely_mistake()
-        && (is_program || !path.exists())
+        && !is_data
     {
         return Err(CliError::Usage(format!(
             "{} {damage}, so this job would not exclude those with the intended name. Correcting it moves the \
@@ -27,14 +27,15 @@ pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
         )));
     }
 
-    // A script that locks `$0` gets another name for each way of calling it. Never resolve the name
-    // as a path: that would move the lock, and differ between machines.
+    // A script that locks `$0` gets another name for each way of calling it, and after a `cd`
+    // that path may lead nowhere. Never resolve the name as a path: that would move the lock, and
+    // differ between machines.
     let is_relative = name.as_bytes().starts_with(b"./") || name.as_bytes().starts_with(b"../");
-    if is_relative && is_program {
+    if is_relative && !is_data {
         return Err(CliError::Usage(format!(
-            "{} is the relative path of a program, but names are compared as text, so this job would not exclude one that \
-             spells the path differently. Use a fixed name or an absolute path. That moves the lock, so stop \
-             every client that has this setting first",
+            "{} is the relative path of a program or of a missing file, but names are compared as text, so this \
+             job would not exclude one that spells the path differently. Use a fixed name or an absolute path. \
+             That moves the lock, so stop every client that has this setting first",
             mention(name)
         )));
     }

@@ -45,9 +45,9 @@
 //!   [compared with the settings](#variables-that-are-not-read).
 //! * A host that looks like a port, as in `HOST:7001,7002`, or like the `null` of a template causes
 //!   a warning. So does a prefix that ends with a separator. These do not stop a strict client.
-//! * If one node of a list has TLS, a server without TLS must reply in plain text before it gets
-//!   its password. That applies to every store and for sentinels. A list without any TLS sends the
-//!   password immediately.
+//! * A server without TLS must reply in plain text before it gets its password. That applies to
+//!   every store and to sentinels. An address is checked again only after it has refused a
+//!   connection, so a running client may send the password to a port that has turned to TLS.
 //! * A program that names the file itself can pass a password from elsewhere with a [`Reader`].
 //!   So can one that has [`Config`] as a field of its own settings.
 //! * [`Config`] cannot be serialized, because it holds secrets. Errors never show a password.
@@ -79,11 +79,13 @@
 //! | a prefix, a directory, or a name in `redlock run` and `elect` | A line break, surrounding white space or quotes, `${`, `$(`, `{{ }}` or `%NAME%` |
 //! | a prefix or a directory | Also a segment `$NAME`, a character that is invisible or only resembles ASCII, and the values `null`, `undefined`, `none` and `nil` |
 //! | a directory | Also a leading `~`, and a relative path |
-//! | a name in `redlock run` and `elect` | Also full-width characters in a name that is otherwise ASCII, and the path of a program that begins with `./` or `../`, because another spelling would be another lock |
+//! | a name in `redlock run` and `elect` | Also full-width characters in a name that is otherwise ASCII, and a path that begins with `./` or `../` and leads to a program or to nothing, because another spelling would be another lock |
 //!
 //! A character resembles ASCII if the Unicode normalisation NFKC turns it into ASCII, as it does
-//! with full-width letters and digits. Typographic quotes and dashes count too. Text in another
-//! language may have the punctuation of that language, and a folder may also have its digits.
+//! with full-width letters and digits. Typographic quotes and dashes count too. In text that has
+//! another script, only those quotes and dashes count, with unusual spaces, invisible characters, and
+//! full-width letters, digits and separators such as `：`. Its commas and joiners are accepted, and in
+//! a folder also full-width letters and digits.
 //!
 //! If a directory really has such a name, reach it through a symbolic link. `run` and `elect` accept
 //! the path of any existing file that is no program. The library, `status`, `observe`, `revoke` and

@@ -116,9 +116,9 @@ pub(crate) struct Args {
     verbose: bool,
     /// The name of the election
     ///
-    /// Names are compared as text. A name is refused if it is the relative path of a program, such
-    /// as ./backup. Unless it is the path of another file, it must not have a line break,
-    /// surrounding white space or quotes, full-width letters, or a variable that was not expanded.
+    /// Names are compared as text. Unless a name is the path of an existing file that is no
+    /// program, it must not begin with ./ or ../, or have a line break, surrounding white space or
+    /// quotes, full-width letters, or a variable that was not expanded.
     #[arg(value_name = "NAME", required_unless_present = "probe")]
     name: Option<OsString>,
     /// The command and its arguments

@@ -656,7 +656,8 @@ fn relative_path_of_a_program_is_refused_as_a_name() {
     finish(sandbox.run(&["backup", "true"])).exits(0);
 
     let from_parent = format!("../{}/backup", sandbox.path("").file_name().unwrap().display());
-    for name in ["./backup", &from_parent] {
+    // A script that has changed to its own folder no longer finds the path by which it was called.
+    for name in ["./backup", &from_parent, "./scripts/backup"] {
         for subcommand in ["run", "elect"] {
             let ran = finish(sandbox.redlock(subcommand, &[name, "true"])).exits(64);
             assert_says(&ran, &[name, "absolute path", STOP_FIRST]);
@@ -673,8 +674,8 @@ fn paths_from_find_are_accepted_as_names() {
         sandbox.write(file, "");
     }
 
-    // Another job may have moved a file away, and a folder is executable too.
-    for name in files.into_iter().chain(["./imported.csv", "./locks"]) {
+    // A folder is executable too.
+    for name in files.into_iter().chain(["./locks"]) {
         for subcommand in ["run", "elect"] {
             let ran = finish(sandbox.redlock(subcommand, &[name, "printenv", "REDLOCK_NAME"])).exits(0);
             assert_eq!(ran.stdout, format!("{name}\n"));

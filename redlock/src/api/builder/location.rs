@@ -10,11 +10,9 @@ use crate::id::damage;
 /// The words that programs and templates print for a value that is not set.
 pub(super) const NO_VALUE: [&str; 4] = ["null", "undefined", "none", "nil"];
 
-/// Characters that resemble ASCII or are invisible, but belong to the spelling of some languages:
-/// Chinese and Japanese punctuation, the joiners of Persian, Indian scripts and emoji, and signs for
-/// numbers.
-const NATIVE_MARKS: &str =
-    "\u{3001}\u{ff0c}\u{ff08}\u{ff09}\u{ff01}\u{ff1f}\u{200c}\u{200d}\u{2116}\u{aa}\u{ba}";
+/// Marks that resemble ASCII or are invisible, but belong to the spelling of some languages: Chinese
+/// and Japanese commas, and the joiners of Persian, Indian scripts and emoji.
+const NATIVE_MARKS: &str = "\u{3001}\u{ff0c}\u{200c}\u{200d}";
 
 impl NodeConfig {
     /// Fails if a setting that decides where this node stores a lock is damaged.
@@ -56,12 +54,21 @@ fn describe_damage(setting: &str, text: &str) -> Option<String> {
 /// Describes the first character that was probably meant to be ASCII, or to be absent.
 fn wrong_character(setting: &str, text: &str) -> Option<String> {
     if setting != "directory" {
-        return typos::look_alike(&without_native(text, |c| NATIVE_MARKS.contains(c)));
+        let is_native = |c| !is_stray_mark(c) && !is_full_width_alphanumeric(c);
+        return typos::look_alike(&without_native(text, is_native));
     }
 
     // A folder has its name before anybody keeps locks in it, and that may include full-width digits.
-    let is_native = |c: char| NATIVE_MARKS.contains(c) || c.is_alphanumeric();
-    text.split('/').find_map(|folder| typos::look_alike(&without_native(folder, is_native)))
+    text.split('/').find_map(|folder| typos::look_alike(&without_native(folder, |c| !is_stray_mark(c))))
+}
+
+/// Whether a mark is probably a mistake even in text that has another script.
+fn is_stray_mark(c: char) -> bool {
+    typos::resembled_mark(c).is_some() && !NATIVE_MARKS.contains(c)
+}
+
+fn is_full_width_alphanumeric(c: char) -> bool {
+    matches!(c, '０'..='９' | 'Ａ'..='Ｚ' | 'ａ'..='ｚ')
 }
 
 /// Removes these characters from a text, unless all of it could be taken for ASCII.
@@ -103,6 +110,18 @@ mod tests {
             }
         }
         assert!(describe_damage("directory", "/srv/案件/ｌｏｃｋｓ").is_some());
+    }
+
+    #[test]
+    fn other_scripts_may_have_their_signs() {
+        for text in ["第Ⅱ期", "注文①", "订单…", "площадь-м²"] {
+            for setting in ["prefix", "directory", "path"] {
+                assert_eq!(describe_damage(setting, text), None, "{setting} {text}");
+            }
+        }
+        for prefix in ["订单１", "订单Ａ", "订单ｚ", "订单\u{200b}"] {
+            assert!(describe_damage("prefix", prefix).is_some(), "{prefix}");
+        }
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub(crate) fn looks_like(c: char) -> Option<String> {
 }
 
 /// Names the punctuation mark that `c` resembles. Normalisation leaves most of these unchanged.
-fn resembled_mark(c: char) -> Option<&'static str> {
+pub(crate) fn resembled_mark(c: char) -> Option<&'static str> {
     Some(match c {
         '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{2033}' | '\u{ff02}' => "the quotation mark \"",
         '\u{2018}'..='\u{201b}' | '\u{2032}' | '\u{ff07}' => "the quotation mark '",
