@@ -5,7 +5,8 @@
 //! need no signal, and exit at the end of their input.
 //!
 //! The other readers of a pipeline are not spared. In `pg_dump | upload`, the upload would take the
-//! end of its input for the end of the data, and publish half a backup.
+//! end of its input for the end of the data, and publish half a backup. A script's stdout may be data
+//! too, so its reader is spared only if it is a known logger, or also gets stderr.
 
 use rustix::process::Signal;
 
@@ -15,6 +16,12 @@ const STDIN: i32 = 0;
 const STDOUT: i32 = 1;
 const STDERR: i32 = 2;
 
+/// Programs that only copy their input, so that it does no harm if the input ends early.
+const LOGGERS: [&str; 4] = ["tee", "logger", "ts", "systemd-cat"];
+
+/// The device and inode of a pipe.
+type Pipe = (u64, u64);
+
 /// The log readers among the processes of the command.
 pub(super) fn find(tree: &[Process], is_daemon: impl Fn(&Process) -> bool) -> Vec<&Process> {
     // A writer with a handler may clean up. A daemon keeps a log open after the command has ended.
@@ -22,17 +29,26 @@ pub(super) fn find(tree: &[Process], is_daemon: impl Fn(&Process) -> bool) -> Ve
     let writers: Vec<_> = tree.iter().filter(may_write).collect();
     let piped: Vec<_> = tree.iter().filter_map(|process| Some((process, process.pipe(STDIN)?))).collect();
 
-    let mut readers = Vec::new();
-    for &(process, input) in &piped {
-        if writers.iter().any(|writer| is_log(input, writer, process)) {
-            readers.push(process);
-        }
-    }
+    let mut readers = stderr_readers(tree, &writers, &piped);
+    readers.extend(loggers(&writers, &piped));
+    readers
+}
 
-    // A reader needs its children, and the rest of its own pipeline.
+/// The processes that read the stderr of a writer, with their children and the rest of their own
+/// pipelines.
+fn stderr_readers<'a>(
+    tree: &'a [Process],
+    writers: &[&Process],
+    piped: &[(&'a Process, Pipe)],
+) -> Vec<&'a Process> {
+    let logs: Vec<_> = writers.iter().filter_map(|writer| writer.pipe(STDERR)).collect();
+    let mut readers: Vec<_> =
+        piped.iter().filter(|(_, input)| logs.contains(input)).map(|(process, _)| *process).collect();
+
     let mut unvisited = readers.clone();
     while let Some(reader) = unvisited.pop() {
-        let output = reader.pipe(STDOUT);
+        // An output that the reader has inherited from the script may carry the script's data.
+        let output = reader.pipe(STDOUT).filter(|&output| !is_shared_with_parent(tree, reader, output));
         let next = piped.iter().filter(|(_, input)| Some(*input) == output).map(|(process, _)| *process);
         let children = tree.iter().filter(|child| child.parent == reader.pid);
         for process in next.chain(children) {
@@ -42,22 +58,46 @@ pub(super) fn find(tree: &[Process], is_daemon: impl Fn(&Process) -> bool) -> Ve
             }
         }
     }
-
-    // `tee` itself is safe to spare in any pipeline, but the programs behind it may get data.
-    for &(process, input) in &piped {
-        if process.program == "tee" && writers.iter().any(|writer| writer.pipe(STDOUT) == Some(input)) {
-            readers.push(process);
-        }
-    }
     readers
 }
 
-/// Whether the pipe from which `reader` reads is a log of `writer`.
-fn is_log(pipe: (u64, u64), writer: &Process, reader: &Process) -> bool {
-    if writer.pipe(STDERR) == Some(pipe) {
-        return true;
+fn is_shared_with_parent(tree: &[Process], process: &Process, pipe: Pipe) -> bool {
+    tree.iter().any(|parent| parent.pid == process.parent && parent.writes_to(pipe))
+}
+
+/// The known loggers that get the output of a writer, directly or through each other. Other programs
+/// behind them may get data, as in `tee >(upload)`.
+fn loggers<'a>(writers: &[&Process], piped: &[(&'a Process, Pipe)]) -> Vec<&'a Process> {
+    let mut loggers = Vec::new();
+    for &(process, input) in piped {
+        if writers.iter().any(|writer| is_logger_of(writer, process, input)) {
+            loggers.push(process);
+        }
+    }
+
+    let mut unvisited = loggers.clone();
+    while let Some(logger) = unvisited.pop() {
+        for &(process, input) in piped {
+            if is_logger(process) && !loggers.contains(&process) && logger.writes_to(input) {
+                loggers.push(process);
+                unvisited.push(process);
+            }
+        }
+    }
+    loggers
+}
+
+fn is_logger_of(writer: &Process, reader: &Process, input: Pipe) -> bool {
+    // `systemd-cat` replaces itself with `cat`. Elsewhere, `cat` may be a step of an upload.
+    let is_own_cat = reader.program == "cat" && reader.parent == writer.pid;
+    if !is_logger(reader) && !is_own_cat {
+        return false;
     }
 
     // During a step with a redirection, a shell may keep its own output in another descriptor.
-    reader.parent == writer.pid && writer.is_shell() && writer.writes_to(pipe)
+    writer.pipe(STDOUT) == Some(input) || (writer.is_shell() && writer.writes_to(input))
+}
+
+fn is_logger(process: &Process) -> bool {
+    LOGGERS.contains(&process.program.as_str())
 }

@@ -128,8 +128,8 @@ impl Supervisor<'_> {
             )),
             Scope::Orphans if !names.is_empty() => self.front.warn(format!(
                 "the command has ended, but left processes running: {names}. Stopping them, because they \
-                 may rely on the lock. End the script with `wait` to let them finish; `redlock run --close` \
-                 leaves them running"
+                 may rely on the lock. Let the script wait for its work, as in `./upload & pid=$!` and later \
+                 `wait \"$pid\"`, and kill its helpers; `redlock run --close` leaves them running"
             )),
             _ => {}
         }

@@ -87,6 +87,12 @@ impl Tree {
 
     /// Whether a process does work of the command, unlike a daemon that has detached itself.
     pub(super) fn is_work(&self, process: &Process) -> bool {
+        // A helper that was killed leaves its pause behind. A script that still waits for the pause
+        // counts by itself.
+        if process.program == "sleep" {
+            return false;
+        }
+
         // timeout(1) leaves the group only so that it can signal its own command.
         self.is_member(process) || (process.program == "timeout" && !self.is_daemon(process))
     }

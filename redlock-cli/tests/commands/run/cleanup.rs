@@ -80,10 +80,12 @@ fn advised_tee_keeps_the_output_of_the_trap() {
 fn log_reader_outlives_the_trap() {
     for prelude in [
         "exec > >(tee log)",
-        "exec > >(cat | tee log)",
-        "exec > >(while read line; do echo $line; done)",
+        "exec > >(tee log | tee copy)",
+        "exec > >(cat)",
+        // Any program may read a log that includes stderr. There, bash reports the end of its step.
+        "exec > >(while read line; do [[ $line = *Terminated* ]] || echo $line; done) 2>&1",
         // This reader prints only at the end of its input, after the script has exited.
-        "exec > >(read line; echo $line; lines=$(cat); sleep 0.2; echo $lines)",
+        "exec > >(read line; echo $line; lines=$(grep -v Terminated); sleep 0.2; echo $lines) 2>&1",
     ] {
         assert_cleans_up(&[], prelude);
     }
@@ -135,9 +137,29 @@ fn reader_of_data_is_stopped_before_its_input_ends() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` shows the pipes.
+fn reader_of_the_data_of_a_script_is_stopped_before_its_input_ends() {
+    let upload = "read line; echo $line; cat >/dev/null; echo published";
+    for prelude in [
+        format!("exec > >({upload})"),
+        "exec 3> >(cat >/dev/null; echo published)".to_owned(),
+        format!("exec > >(tee log | ({upload}))"),
+        format!("exec > >(tee >({upload}) >/dev/null)"),
+        format!("exec > >({upload}) 2> >(tee log)"),
+    ] {
+        let sandbox = Sandbox::new();
+        let script = format!("trap 'rm -f scratch' EXIT; {prelude}; {STEP}; echo next");
+        let leader = start(sandbox.redlock("elect", CHECK).args(["bash", "-c", &script]));
+
+        sandbox.write("broken", "");
+        assert_eq!(leader.finish().exits(75).stdout, "", "{prelude}");
+    }
+}
+
+#[test]
 fn log_reader_that_runs_on_is_terminated() {
     let sandbox = Sandbox::new();
-    let script = format!("exec > >(cat; exec sleep 1000); trap 'exit 0' TERM; {STEP} & wait");
+    let script = format!("exec > >(cat; exec sleep 1000) 2>&1; trap 'exit 0' TERM; {STEP} & wait");
     let job = start(&sandbox.run(&["--grace", "1", "--stop-timeout", "1h", "a", "bash", "-c", &script]));
 
     job.signal(Signal::TERM);

@@ -62,13 +62,13 @@ const PERIODIC: &[&str] = &["--grace", "1", "--once-per", "1h", "--retry-failed"
 fn stopped_background_work_leaves_the_job_due() {
     let sandbox = Sandbox::new();
     let cases: &[(&[&str], &str)] = &[
-        (&["plain"], "sleep 1000 &"),
-        (&["substitution"], "echo | tee >(sleep 1000)"),
+        (&["plain"], "tail -f /dev/null &"),
+        (&["substitution"], "echo | tee >(tail -f /dev/null)"),
         (&["polite"], "(trap 'exit 0' TERM; sleep 1000 & wait) &"),
         #[cfg(linux_side)] // Only a subreaper finds an orphan in another group.
         (&["timeout"], "timeout 1000 sleep 1000 &"),
         #[cfg(linux_side)] // The other side refuses the option.
-        (&["--foreground", "foreground"], "sleep 1000 &"),
+        (&["--foreground", "foreground"], "tail -f /dev/null &"),
     ];
     let job = |words: &[&str], script| sandbox.run(&[PERIODIC, words, &["bash", "-c", script]].concat());
 
@@ -82,16 +82,32 @@ fn stopped_background_work_leaves_the_job_due() {
 #[test]
 fn script_that_waits_as_advised_finishes_its_background_work() {
     let sandbox = Sandbox::new();
-    let script = "(sleep 0.5; echo uploaded) & wait";
-    finish(sandbox.run(&["--grace", "0.05", "a", "sh", "-c", script])).exits(0).prints("uploaded");
+    // A bare `wait` would hang on `tee`, and would hide the failure.
+    for code in [0, 3] {
+        let script =
+            format!(r#"exec > >(tee log); (sleep 1.5; echo uploaded; exit {code}) & pid=$!; wait "$pid""#);
+        finish(sandbox.run(&["--grace", "1", "a", "bash", "-c", &script])).exits(code).prints("uploaded");
+    }
+}
+
+#[test]
+fn pause_of_a_killed_helper_keeps_the_success() {
+    let sandbox = Sandbox::new();
+    let job = |script| sandbox.run(&[PERIODIC, &["a", "bash", "-c", script]].concat());
+    let helper = "while :; do sh -c 'touch began; exec sleep 1000'; done";
+    let script = format!("({helper}) & trap \"kill $!\" EXIT; until [ -e began ]; do sleep 0.05; done");
+
+    finish(job(&script)).exits(0).reports("left processes running: sleep");
+    finish(job("true")).exits(1);
 }
 
 #[test]
 fn leader_with_stopped_background_work_fails() {
     let sandbox = Sandbox::new();
-    let leaders = [("a", "sleep 1000 &"), ("b", "sleep 1000 & exit 4")].map(|(name, script)| {
-        Process::start(sandbox.redlock("elect", &["--grace", "1", name, "sh", "-c", script]))
-    });
+    let leaders =
+        [("a", "tail -f /dev/null &"), ("b", "tail -f /dev/null & exit 4")].map(|(name, script)| {
+            Process::start(sandbox.redlock("elect", &["--grace", "1", name, "sh", "-c", script]))
+        });
 
     assert_eq!(leaders.map(|leader| leader.finish().code), [Some(143), Some(4)]);
 }
@@ -114,10 +130,11 @@ fn stopped_daemon_keeps_the_success() {
     let sandbox = Sandbox::new();
     let job = |name, script| sandbox.run(&[PERIODIC, &[name, "bash", "-c", script]].concat());
     // The second daemon keeps the log open, and with it `tee` running.
-    let cases = [("a", "setsid -f sleep 1000"), ("b", "exec > >(tee log) 2>&1; setsid -f sleep 1000")];
+    let cases =
+        [("a", "setsid -f tail -f /dev/null"), ("b", "exec > >(tee log) 2>&1; setsid -f tail -f /dev/null")];
 
     for (name, process) in cases.map(|(name, script)| (name, Process::start(job(name, script)))) {
-        process.finish().exits(0).reports("left processes running: sleep");
+        process.finish().exits(0).reports("left processes running: tail");
         finish(job(name, "true")).exits(1);
     }
 }
