@@ -34,6 +34,8 @@ pub(crate) struct Access {
     /// How often the server is identified over a new connection, while it may have a lock of this
     /// client. Only set for a client's only node.
     pub(crate) identify_interval: Option<Duration>,
+    /// How long a holder may rely on one vote at most. Only set with `identify_interval`.
+    pub(crate) max_validity: Duration,
     /// The URL scheme that the user probably meant for this Redis node, judging by the other nodes.
     pub(crate) likely_scheme: Option<&'static str>,
     /// Redis does not need a greeting, because it checks its own connection with `PING`.
@@ -58,6 +60,7 @@ impl Default for Access {
             node_timeout: None,
             resolve_interval: MAX_RESOLVE_INTERVAL,
             identify_interval: None,
+            max_validity: Duration::ZERO,
             likely_scheme: None,
             greeting: None,
         }
@@ -111,5 +114,6 @@ impl Access {
     pub(crate) fn identify_within(&mut self, max_ttl: Duration, protections: &Protections) {
         let interval = (max_ttl / 6).clamp(MIN_RESOLVE_INTERVAL, MAX_IDENTIFY_INTERVAL);
         self.identify_interval = protections.moved_name().then_some(interval);
+        self.max_validity = max_ttl;
     }
 }

@@ -51,10 +51,15 @@ pub(crate) struct Ttls {
     new: AtomicU64,
     /// The longest TTL from earlier checks, and when its lock expires unless it is renewed.
     known: Mutex<(Duration, Instant)>,
-    /// When the last of the locks from earlier checks expires, unless it is renewed.
+    /// The limit of a TTL in `last_end`. A key can last longer, but no holder relies on that.
+    max_validity: Duration,
+    /// When the last validity from earlier checks ends, unless its lock is renewed.
     last_end: Mutex<Instant>,
     /// Notified at each check that finds a new TTL.
     used: Notify,
+    /// Whether the last connection was ended because a proxy has switched to another server.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    is_switched: std::sync::atomic::AtomicBool,
     /// The length of the current silence in milliseconds, if only a long TTL keeps the connection
     /// open. Otherwise 0.
     excused_millis: AtomicU64,
@@ -65,6 +70,11 @@ pub(crate) struct Ttls {
 }
 
 impl Ttls {
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn new(access: &Access) -> Self {
+        Self { max_validity: access.max_validity, ..Self::default() }
+    }
+
     #[inline]
     pub(crate) fn note(&self, ttl: Ttl) {
         self.new.fetch_max(ttl.as_millis_up(), Ordering::Relaxed);
@@ -115,6 +125,29 @@ impl Ttls {
         }
     }
 
+    /// Makes the next call of [`expire_after_switch`](Self::expire_after_switch) wait.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn note_switch(&self) {
+        self.is_switched.store(true, Ordering::Relaxed);
+    }
+
+    /// After a proxy has switched, waits until nothing that the old server has granted is valid. Call
+    /// this between connections, when no vote can arrive any more.
+    ///
+    /// A holder must not restore its lock on the new server. Its key on the old one would expire, and
+    /// that server would grant the lock to a client that still reaches it.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) async fn expire_after_switch(&self, env: &dyn Env) {
+        if !self.is_switched.swap(false, Ordering::Relaxed) {
+            return;
+        }
+
+        // Include the requests since the last check.
+        self.tolerated_silence(env.now());
+        let last_end = *lock(&self.last_end);
+        env.sleep_until(last_end).await;
+    }
+
     fn record_use(&self, end: Instant) {
         let mut last_end = lock(&self.last_end);
         *last_end = end.max(*last_end);
@@ -127,13 +160,13 @@ impl Ttls {
     /// TTLs in use can excuse.
     fn tolerated_silence(&self, now: Instant) -> Duration {
         let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));
+        if !new.is_zero() {
+            self.record_use(now.saturating_add(new.min(self.max_validity)));
+        }
 
         // A longer TTL excuses no more, and each renewal notes it again. Without this limit, a key
         // of days would be remembered for days after its release.
         let new = new.min(MAX_SILENCE * TTL_DIVISOR);
-        if !new.is_zero() {
-            self.record_use(now.saturating_add(new));
-        }
 
         // A shorter TTL only replaces a longer one after the lock with the longer TTL has expired.
         let (ttl, ends) = &mut *lock(&self.known);
@@ -320,6 +353,27 @@ mod tests {
 
         assert_eq!(ttls.tolerated_silence(start), MAX_SILENCE);
         assert_eq!(ttls.tolerated_silence(start.saturating_add(Duration::from_secs(81))), Duration::ZERO);
+    }
+
+    #[test]
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    fn switch_delays_one_connection_until_the_last_validity_ends() {
+        let access = Access { max_validity: Duration::from_secs(600), ..Access::default() };
+
+        for (ttl, expected) in [(10, 10), (300, 300), (86_400, 600)] {
+            let sim = VirtualEnv::new(1);
+            let env = sim.env();
+            let ttls = Ttls::new(&access);
+            let delay = || {
+                let start = env.now();
+                ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap());
+                sim.block_on(ttls.expire_after_switch(&*env));
+                env.now().saturating_since(start).as_secs()
+            };
+
+            ttls.note_switch();
+            assert_eq!([delay(), delay()], [expected, 0]);
+        }
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub(super) async fn keep(shard: Arc<Shard>) {
 
 /// Opens a connection and serves it. Returns the failure that ended it.
 async fn connect(shard: &Arc<Shard>) -> Failure {
+    shard.ttls.expire_after_switch(&*shard.env).await;
+
     let Err(failure) = try_connect(shard).await;
     let failure = shard.dialer.on_failure(failure);
     if shard.config.is_sharded() { failure.about(&shard.server.to_string()) } else { failure }

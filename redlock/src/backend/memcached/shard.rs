@@ -91,6 +91,7 @@ impl Shard {
         env: &Arc<dyn Env>,
         protections: Protections,
     ) -> Arc<Self> {
+        let ttls = Ttls::new(&dialer.access);
         Arc::new(Self {
             node: Arc::clone(node),
             telemetry: telemetry::Link::new(&server.to_string().into()),
@@ -101,7 +102,7 @@ impl Shard {
             env: Arc::clone(env),
             clock: Mutex::default(),
             state: Connectivity::new(),
-            ttls: Ttls::default(),
+            ttls,
             connections: AtomicU64::new(0),
             pending: Mutex::default(),
             ends: Mutex::default(),

@@ -64,7 +64,8 @@ impl Dialer {
     }
 
     /// Completes when `is_other` finds that a new connection reaches another server than the open
-    /// one. Only asks while the server may have a lock of this client.
+    /// one. Only asks while the server may have a lock of this client. The next connection must wait
+    /// for [`Ttls::expire_after_switch`].
     ///
     /// A check that fails proves nothing. The server may be at its connection limit, or the password
     /// may have changed, and then the open connection is the only way to renew.
@@ -81,7 +82,9 @@ impl Dialer {
             ttls.until_in_use(&*self.env).await;
 
             if is_other().await == Ok(true) {
-                let detail = "new connections to this address lead to another server";
+                ttls.note_switch();
+                let detail = "new connections to this address lead to another server, which this client will use \
+                              once its locks on the old one have expired";
                 return Failure::new(NodeErrorKind::Unreachable, detail);
             }
         }

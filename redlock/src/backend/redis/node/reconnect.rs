@@ -55,6 +55,8 @@ async fn attempt(state: &Arc<NodeState>) -> Failure {
 
 /// Opens a connection and serves it. Returns the failure that ended it.
 async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
+    state.ttls.expire_after_switch(&*state.env).await;
+
     let config = match sentinel::find(state).await {
         Ok(config) => config,
         Err(failure) => return failure,
@@ -210,23 +212,30 @@ async fn is_current_server(
 }
 
 /// Completes when new connections reach a different master than the open one.
-async fn until_switched(state: &NodeState) -> Failure {
+async fn until_switched(state: &NodeState, connection: &Arc<Connection>) -> Failure {
     // Without the restart guard, the server may be a service with several proxies that each have
     // their own id. The master that sentinels name is compared with their description of it.
     if !state.config.restart_guard || state.config.topology != Topology::Fixed {
         return pending().await;
     }
 
-    state.dialer.until_switched(&state.ttls, || boxed(reaches_other_master(state))).await
+    state.dialer.until_switched(&state.ttls, || boxed(reaches_other_master(state, connection))).await
 }
 
-async fn reaches_other_master(state: &NodeState) -> Result<bool, Failure> {
+async fn reaches_other_master(state: &NodeState, connection: &Arc<Connection>) -> Result<bool, Failure> {
     let credentials = login::credentials(&state.dialer, &state.config).await?;
     let guard = ConnectionGuard::open(&state.dialer, &state.config, credentials.as_ref()).await?;
     let master = state.dialer.timed("INFO", read_server(&guard.connection)).await?;
 
     // Compare only the process, because a backup changes the replication id.
-    Ok(state.connectivity.now().session().is_some_and(|session| session.server.run_id != master.run_id))
+    if state.connectivity.now().session().is_none_or(|session| session.server.run_id == master.run_id) {
+        return Ok(false);
+    }
+
+    // If the old server has died or become a replica, it grants nothing more. That is a restart or a
+    // failover, after which holders may keep their locks.
+    let current = read_server(connection).await?;
+    Ok(current.run_id != master.run_id)
 }
 
 /// Whether a new connection to the server of `config` gets a reply or is refused.
@@ -298,7 +307,7 @@ async fn until_unusable(
         why = silent => why,
         why = sentinel::watch(state, config) => why,
         why = boxed(until_moved(state, config, connection)) => why,
-        why = boxed(until_switched(state)) => why,
+        why = boxed(until_switched(state, connection)) => why,
         never = aof::keep_signed(state) => never,
         never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => never,
     }

@@ -9,9 +9,6 @@ use redlock_testkit::support::router;
 use super::dead_ends::closed_port;
 use super::*;
 
-/// How often a holder identifies its server, with `SHORT_TTL` as its `maxExpiration`.
-const INTERVAL: Duration = Duration::from_secs(1);
-
 struct Proxy {
     address: String,
     target: Arc<Mutex<String>>,
@@ -54,33 +51,38 @@ fn holder(builder: LocksBuilder) -> (Locks, LockGuard) {
     (locks, guard)
 }
 
-fn assert_holder_follows(scheme: &str, old: String, new: String) {
-    let proxy = Proxy::before(old);
-    let (locks, guard) = holder(proxy.client(scheme));
+fn assert_holder_stops(scheme: &str, old: String, new: String) {
+    let proxy = Proxy::before(old.clone());
+    let (locks, guard) = holder(proxy.client(scheme).ttl(SHORT_TTL / 2));
     let node = &locks.nodes()[0];
     let before = node.incarnation();
 
+    // This client keeps its connection to the old server, because its own proxy does not switch.
+    let unswitched = Proxy::before(old);
+    let waiter = block_on(unswitched.client(scheme).build()).unwrap();
+
     proxy.switch_to(new);
-    let rival = block_on(proxy.client(scheme).start_without_quorum().build()).unwrap();
-    eventually("the holder has left the old server", || node.incarnation() != before);
+    let _second = block_on(waiter.lock("job").wait_at_most(5 * SHORT_TTL).acquire()).unwrap();
+    assert!(!guard.is_valid());
 
-    // The holder has either restored its lock on the new server, or lost it.
-    let second = block_on(rival.lock("job").wait_at_most(SHORT_TTL + 2 * INTERVAL).acquire());
-    assert!(second.is_err() || !guard.is_valid());
+    eventually("the client has reached the new server", || {
+        probe(node).is_ok() && node.incarnation() != before
+    });
+    assert!(!guard.is_valid());
 }
 
 #[test]
-#[ignore = "second tier: waits for a quarantine"]
-fn redis_holder_follows_a_switched_proxy() {
+fn redis_holder_stops_after_a_proxy_has_switched() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
-    assert_holder_follows("redis", old.address(), new.address());
+    assert_holder_stops("redis", old.address(), new.address());
+    assert!(new.lock_keys().unwrap().is_empty());
 }
 
 #[test]
-#[ignore = "second tier: waits for a quarantine"]
-fn memcached_holder_follows_a_switched_proxy() {
+#[ignore = "second tier: waits for a lock to expire"]
+fn memcached_holder_stops_after_a_proxy_has_switched() {
     let [old, new] = [(); 2].map(|()| MemcachedServer::start().unwrap());
-    assert_holder_follows("memcached", old.address(), new.address());
+    assert_holder_stops("memcached", old.address(), new.address());
 }
 
 #[test]
@@ -114,14 +116,15 @@ fn holder_keeps_its_connection_unless_another_master_replies() {
 }
 
 #[test]
-fn redis_holder_takes_its_lock_to_the_new_server() {
+fn first_lock_of_an_idle_client_stays_off_the_new_server() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
     let proxy = Proxy::before(old.address());
-    let (_locks, guard) = holder(proxy.client("redis"));
+    let locks = block_on(proxy.client("redis").ttl(SHORT_TTL / 2).init()).unwrap();
 
     proxy.switch_to(new.address());
-    eventually("the lock is on the new server", || new.lock_keys().unwrap() == ["redlock:job"]);
-    assert!(guard.is_valid());
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+    eventually("the lock is lost", || !guard.is_valid());
+    assert!(new.lock_keys().unwrap().is_empty());
 }
 
 #[test]
