@@ -20,6 +20,7 @@ use crate::backend::common::typos;
 use crate::backend::redis::config::topology::Topology;
 use crate::env::Env;
 use crate::protocol::safety::replacement::QuarantineTimer;
+use crate::protocol::safety::restart::MaxTtlSource;
 pub use error::RedisConfigError;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as
@@ -54,6 +55,8 @@ pub struct RedisConfig {
     pub(crate) fast_round_trip: Option<Duration>,
     /// The quarantine settings for a Cluster, which has no marker. Unused otherwise.
     pub(crate) quarantine: QuarantineTimer,
+    /// The origin of `maxExpiration`, which decides how old a proof from the sentinels may be.
+    pub(crate) max_ttl_source: MaxTtlSource,
 }
 
 impl RedisConfig {
@@ -83,6 +86,7 @@ impl RedisConfig {
             expects_config_get: false,
             fast_round_trip: None,
             quarantine: QuarantineTimer::with_defaults(None),
+            max_ttl_source: MaxTtlSource::Unstated,
         }
     }
 
@@ -92,10 +96,14 @@ impl RedisConfig {
     }
 
     /// A master that Redis Sentinel monitors under the name `master_name`. `sentinels` are
-    /// `host[:port]`, with 26379 as the default port; list all of them. [`tls`](RedisConfig::tls)
-    /// applies to the sentinels and the master. [`username`](RedisConfig::username) and
+    /// `host[:port]`, with 26379 as the default port. [`tls`](RedisConfig::tls) applies to the
+    /// sentinels and the master. [`username`](RedisConfig::username) and
     /// [`password`](RedisConfig::password) apply to the master. [`port`](RedisConfig::port) has no
     /// effect.
+    ///
+    /// One sentinel is enough, because the node asks it for the others. The whole list is best,
+    /// because locks resume after a failover only once most of the listed sentinels reply. Give all
+    /// clients the same list.
     ///
     /// All sentinels are asked at every connection attempt, and periodically while connected. The
     /// node connects to the master that most of them name, and uses it only if the server confirms
@@ -129,8 +137,8 @@ impl RedisConfig {
     /// ```
     ///
     /// # Errors
-    /// [`RedisConfigError`] if the name has characters that Sentinel does not allow, or if the list
-    /// is empty or contains a duplicate or invalid address.
+    /// [`RedisConfigError`] if the name is empty, is a URL, has a control character or ends in a
+    /// space. Also if the list is empty, or contains a duplicate or invalid address.
     pub fn sentinel(
         master_name: impl Into<String>,
         sentinels: impl IntoIterator<Item = impl AsRef<str>>,

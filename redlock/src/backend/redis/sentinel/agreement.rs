@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use futures::future::join_all;
 use tokio::sync::Notify;
 
-use super::{Naming, Replies, WaitFor, claims, query_all, query_one};
+use super::{Naming, Replies, WaitFor, brief_timeout, claims, query_all, query_one};
 use crate::backend::common::addresses::{StrayLog, Wording};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
@@ -39,8 +39,13 @@ pub(super) async fn choose(
     master_name: &str,
     sentinels: &[Endpoint],
 ) -> Result<Endpoint, Failure> {
+    // A new client does not wait long for unlisted sentinels, which it may be unable to reach. If
+    // they overrule the listed ones later, it connects again, and must then hear them out.
+    let is_first = state.failover.current().is_none();
+    let wait = if is_first { WaitFor::ListedMajority(brief_timeout(state)) } else { WaitFor::Majority(None) };
+
     let chosen_at = state.env.now();
-    let mut replies = query_all(state, master_name, sentinels, true, WaitFor::Majority(None)).await;
+    let mut replies = query_all(state, master_name, sentinels, true, wait).await;
     leave_out_strays(state, sentinels, &mut replies);
 
     let named = match replies.named_by_majority().or_else(|| replies.undisputed()) {

@@ -115,6 +115,7 @@ impl<'a> Query<'a> {
         let replicas = frames.replicas.as_ref().map(MonitoredReplica::parse_all);
         state.failover.succession().evidence.record_naming(Naming {
             sentinel: process.clone(),
+            is_listed: self.is_listed(),
             group_size: self.group_size(&frames).unwrap_or(0).min(MAX_LISTED),
             master: master.clone(),
             replicas: replicas.as_deref().and_then(|replicas| complete_list(replicas, &frames)),

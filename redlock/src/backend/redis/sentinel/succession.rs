@@ -71,7 +71,8 @@ fn max_ttl(session: &Session) -> Option<Duration> {
     Some(session.marker.marker()?.node_set.max_ttl)
 }
 
-/// Fails unless this server may get a new marker. In that case, asks the sentinels again.
+/// Fails unless this server may get a new marker. In that case, asks the sentinels and the master
+/// again.
 pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
     if !state.config.topology.has_sentinels() {
         return Ok(());
@@ -81,8 +82,10 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
     }
 
     state.failover.proof_due.notify_one();
+    state.failover.checks.request(Duration::ZERO);
+
     let detail = format!(
-        "its quarantine begins once more than half of the sentinels name it as the master; {}",
+        "its quarantine begins once more than half of the sentinels, and of those in addrs, name it as the master; {}",
         how_to_reach_sentinels(state)
     );
     Err(Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels))
@@ -91,9 +94,9 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
 /// The error for a grant or renewal whose proof has not arrived.
 pub(super) fn refusal(state: &NodeState) -> Failure {
     let detail = format!(
-        "this master may have been replaced: fewer than half of the sentinels have confirmed it in time, and a \
-         replica is missing, unannounced or has just returned; {}. If they are only distant, raise nodeTimeout, or \
-         keep the TTL 15 s below maxExpiration",
+        "this master may have been replaced: fewer than half of the sentinels, or of those in addrs, have confirmed it \
+         in time, and a replica is missing, is unannounced, has just returned or cannot be queried by this client; \
+         {}. If they are only distant, raise nodeTimeout, or set maxExpiration 15 s above the TTL",
         how_to_reach_sentinels(state)
     );
     Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
@@ -109,9 +112,9 @@ pub(super) fn how_to_reach_sentinels(state: &NodeState) -> String {
     }
 
     format!(
-        "there are {size} sentinels, so list each in addrs, or allow +info +sentinel|sentinels +sentinel|myid on \
-         them and let clients reach the addresses that they announce. If some are gone, run SENTINEL RESET on the \
-         others"
+        "there are {size} sentinels, so bring back any that are down, allow +info +sentinel|sentinels \
+         +sentinel|myid on them, and let clients reach the addresses that they announce. Or stop all clients, and \
+         list each sentinel in addrs. If some are gone, run SENTINEL RESET on the others"
     )
 }
 

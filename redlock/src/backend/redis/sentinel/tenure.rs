@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 
 use super::claims::query_info;
-use super::{Replies, WaitFor, query_all, query_timeout, succession};
+use super::{Replies, WaitFor, brief_timeout, query_all, query_timeout, succession};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::server_info::field;
@@ -48,12 +48,16 @@ pub(super) async fn ask_on_demand(state: &NodeState, master_name: &str, sentinel
 /// Collects the replies of the sentinels that are in reach. A grant is waiting, and most sentinels
 /// are probably down, so the first round is brief.
 async fn hear_sentinels(state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> Replies {
-    let timeout = query_timeout(state);
-    let replies = query_all(state, master_name, sentinels, true, WaitFor::All(Some(timeout / 16))).await;
+    // The addresses of unlisted sentinels may drop this client's packets. Wait for them only if one
+    // has ever replied.
+    let reaches_unlisted = state.failover.succession().evidence.has_heard_unlisted_sentinel();
+    let wait = if reaches_unlisted { WaitFor::All } else { WaitFor::Listed };
+
+    let replies = query_all(state, master_name, sentinels, true, wait(Some(brief_timeout(state)))).await;
     if !replies.ballots.is_empty() {
         return replies;
     }
-    query_all(state, master_name, sentinels, true, WaitFor::All(Some(timeout))).await
+    query_all(state, master_name, sentinels, true, WaitFor::All(Some(query_timeout(state)))).await
 }
 
 /// The time since a sentinel last saw any of the replicas as a master. They are not told apart,

@@ -12,6 +12,11 @@
 //!    sentinel does not return to a master that it has replaced, so it named the old one first.
 //!    Sentinels are [counted by their ids](census).
 //!
+//! The second proof and the marker each need their share twice: of all sentinels, and of those in
+//! the client's list. Another client may count only that list, because it is of version 0.3, or
+//! because its sentinels have forgotten the others. A majority of the list and half of all
+//! sentinels need not have a member in common.
+//!
 //! Each instant is the time at which a request was sent, so late replies cannot make a proof seem
 //! newer. The type parameter `A` is the address of a server.
 
@@ -27,6 +32,7 @@ use std::time::Duration;
 use super::{Listing, MAX_REPLICAS};
 use crate::id::Instant;
 use crate::protections::Protections;
+use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
 pub(crate) use attachment::Tenure;
 use attachment::{Attachment, Look, MAX_UNWATCHED};
 use census::Census;
@@ -34,8 +40,12 @@ pub(crate) use census::Naming;
 
 /// The earliest instant for which a lock needs proof, if its request was sent at `sent`. A key
 /// that outlasts `max_ttl` needs a new proof, which covers as much of it as any proof can.
-pub(crate) fn proof_needed(sent: Instant, ttl: Duration, max_ttl: Duration) -> Instant {
-    sent.saturating_sub(max_ttl.saturating_sub(ttl))
+pub(crate) fn proof_needed(sent: Instant, ttl: Duration, max_ttl: Duration, source: MaxTtlSource) -> Instant {
+    // A value that only the marker stores is lost if the successor is empty. Its quarantine then
+    // has the default length.
+    let quarantine =
+        if source == MaxTtlSource::Client { max_ttl } else { max_ttl.min(DEFAULT_MAX_TTL.get()) };
+    sent.saturating_sub(quarantine.saturating_sub(ttl))
 }
 
 /// The evidence that the master has no successor, and that it may become one itself.
@@ -66,6 +76,8 @@ struct Master<A> {
     watched_at: Option<Instant>,
     /// Whether its latest listing lacked the acknowledgement of a replica.
     misses_replica: bool,
+    /// Whether its latest listing on this connection had every replica that is known now.
+    leads_all_servers: bool,
 }
 
 #[derive(Debug)]
@@ -93,10 +105,18 @@ impl<A: Clone + PartialEq> Succession<A> {
 
     /// Whether the master may get a new marker: more than half of the sentinels have named it since
     /// it was chosen. Its predecessor's clients can then get no newer proof from the others.
+    ///
+    /// So must more than half of the listed ones, unless no predecessor can be running. Sentinels
+    /// list a former master as a replica, so none is running if every replica follows this master.
     pub(crate) fn may_get_marker(&self, protections: &Protections) -> bool {
         let Some(master) = &self.master else { return false };
         let named_at = self.census.named_by(&master.addresses, self.sentinels() / 2 + 1);
-        named_at >= Some(master.chosen_at) || !protections.no_successor()
+        let is_named_by_group = named_at >= Some(master.chosen_at);
+
+        let named_at = self.census.named_by_listed(&master.addresses, self.census.listed / 2 + 1);
+        let is_named_by_list = named_at >= Some(master.chosen_at);
+
+        (is_named_by_group && (is_named_by_list || master.leads_all_servers)) || !protections.no_successor()
     }
 
     /// The number of all sentinels.
@@ -107,6 +127,11 @@ impl<A: Clone + PartialEq> Succession<A> {
     /// The number of sentinels by their own reports, or zero if none has reported it.
     pub(crate) fn reported_sentinels(&self) -> usize {
         self.census.reported
+    }
+
+    /// Whether a sentinel outside the client's list has ever replied.
+    pub(crate) fn has_heard_unlisted_sentinel(&self) -> bool {
+        self.census.has_unlisted()
     }
 
     /// Whether only the sentinels can advance the proof, by the master's latest listing.
@@ -156,6 +181,7 @@ impl<A: Clone + PartialEq> Succession<A> {
             checkpoint: None,
             watched_at,
             misses_replica: false,
+            leads_all_servers: false,
         });
         self.adopt_lists();
         self.prove_by_sentinels();
@@ -216,6 +242,7 @@ impl<A: Clone + PartialEq> Succession<A> {
 
         let acknowledged = master.acknowledged_by_all(listing);
         master.misses_replica = acknowledged.is_none();
+        master.leads_all_servers = acknowledged.is_some() && listing.requested_at >= master.chosen_at;
 
         // Keep a checkpoint until it is passed, because a busy master is always ahead of its
         // replicas.
@@ -236,8 +263,11 @@ impl<A: Clone + PartialEq> Succession<A> {
 
     fn prove_by_sentinels(&mut self) {
         let Some(master) = &mut self.master else { return };
-        if let Some(at) = self.census.named_by(&master.addresses, self.census.size().div_ceil(2)) {
-            master.prove(at);
+        let by_group = self.census.named_by(&master.addresses, self.census.size().div_ceil(2));
+        let by_list = self.census.named_by_listed(&master.addresses, self.census.listed.div_ceil(2));
+
+        if let (Some(by_group), Some(by_list)) = (by_group, by_list) {
+            master.prove(by_group.min(by_list));
         }
     }
 
@@ -306,6 +336,7 @@ impl<A: Clone + PartialEq> Master<A> {
             return;
         }
 
+        self.leads_all_servers = false;
         if self.replicas.len() <= MAX_REPLICAS {
             self.replicas.push(Replica {
                 address: address.clone(),

@@ -66,6 +66,50 @@ fn unlisted_sentinel_stands_in_for_a_listed_one() {
 }
 
 #[test]
+fn unlisted_sentinels_do_not_stand_in_for_the_whole_list() {
+    let group = slow_sentinels();
+    let locks = guarded(by_first(&group));
+    kill_replicas(&group, 1);
+    assert_grants_and_renews(&locks);
+
+    group.sentinel(0).kill();
+    refusal(&locks);
+}
+
+#[test]
+fn half_of_the_list_starts_a_quarantine_only_if_no_server_is_missing() {
+    const TTL: Duration = Duration::from_secs(4);
+    let group = slow_sentinels();
+    group.sentinel(1).kill();
+    kill_replicas(&group, 1);
+
+    let two = by_addresses(&group.sentinel_addresses()[..2]);
+    let locks = block_on(patient().redis(two).ttl(TTL).max_ttl(TTL).build()).unwrap();
+    eventually("the error names the cause", || {
+        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+        error.to_string().contains("more than half of the sentinels, and of those in addrs")
+    });
+    assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
+
+    group.server(1).restart().unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+}
+
+#[test]
+fn new_client_does_not_wait_for_silent_unlisted_sentinels() {
+    // A query to a sentinel may take four times as long.
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    let group = slow_sentinels();
+    (1..3).for_each(|index| group.sentinel(index).pause().unwrap());
+
+    let started = std::time::Instant::now();
+    let builder = patient().redis(by_first(&group)).ttl(LONG).node_timeout(TIMEOUT).restart_guard(false);
+    let locks = block_on(builder.build()).unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+    assert!(started.elapsed() < 2 * TIMEOUT);
+}
+
+#[test]
 fn unlisted_sentinels_lead_to_the_successor() {
     for is_listed_one_dead in [false, true] {
         let group = slow_sentinels();

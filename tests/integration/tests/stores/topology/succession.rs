@@ -195,6 +195,24 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
 }
 
 #[test]
+fn only_a_stated_longest_ttl_allows_an_older_proof() {
+    let group = slow_sentinels();
+    drop(guarded(by_sentinels(&group)));
+    let builder = patient().redis(by_sentinels(&group)).ttl(Duration::from_secs(30));
+    let stated = block_on(builder.clone().max_ttl(LONG).build()).unwrap();
+    let adopted = block_on(builder.build()).unwrap();
+    assert_grants_and_renews(&stated);
+    assert_grants_and_renews(&adopted);
+
+    kill_replicas(&group, 1);
+    kill_sentinels(&group, 2);
+    assert_grants_and_renews(&stated);
+
+    let error = block_on(adopted.lock("job").try_acquire()).unwrap_err();
+    assert!(error.to_string().contains("may have been replaced"), "{error}");
+}
+
+#[test]
 fn replica_that_has_returned_proves_nothing_until_the_sentinels_confirm_the_master() {
     let group = slow_sentinels();
     let master = group.server(0);

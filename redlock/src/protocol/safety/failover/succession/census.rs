@@ -15,6 +15,8 @@ const MAX_FORMER: usize = 64;
 pub(crate) struct Naming<A> {
     /// The id of the sentinel's process.
     pub(crate) sentinel: String,
+    /// Whether it has replied at an address in the client's own list.
+    pub(crate) is_listed: bool,
     /// The number of sentinels that it knows, including itself. Zero if it does not say.
     pub(crate) group_size: usize,
     pub(crate) master: A,
@@ -28,6 +30,8 @@ pub(crate) struct Naming<A> {
 #[derive(Debug)]
 pub(super) struct Witness<A> {
     id: String,
+    /// Whether it has ever replied at an address in the client's own list.
+    is_listed: bool,
     group_size: usize,
     pub(super) master: A,
     /// When it was asked for its first reply.
@@ -63,7 +67,7 @@ impl<A: PartialEq> Census<A> {
     }
 
     pub(super) fn record(&mut self, naming: Naming<A>) {
-        let Naming { sentinel: id, group_size, master, replicas, asked_at } = naming;
+        let Naming { sentinel: id, is_listed, group_size, master, replicas, asked_at } = naming;
         let position = self.witnesses.iter().position(|witness| witness.id == id);
         if position.is_some_and(|position| self.witnesses[position].asked_at > asked_at) {
             return;
@@ -71,9 +75,10 @@ impl<A: PartialEq> Census<A> {
 
         let earlier = position.map(|position| self.witnesses.remove(position));
         let known_since = earlier.as_ref().map_or(asked_at, |witness| witness.known_since);
+        let is_listed = is_listed || earlier.as_ref().is_some_and(|witness| witness.is_listed);
         let earlier = earlier.filter(|witness| witness.master == master).and_then(|witness| witness.replicas);
         let replicas = replicas.map(|replicas| (replicas, asked_at)).or(earlier);
-        self.witnesses.push(Witness { id, group_size, master, known_since, asked_at, replicas });
+        self.witnesses.push(Witness { id, is_listed, group_size, master, known_since, asked_at, replicas });
 
         if group_size >= self.reported {
             self.reported = group_size;
@@ -111,6 +116,17 @@ impl<A: PartialEq> Census<A> {
     /// The latest instant after which `count` different sentinels have named this master.
     pub(super) fn named_by(&self, master: &[A], count: usize) -> Option<Instant> {
         latest_overlap(self.naming(master).map(|witness| (witness.known_since, witness.asked_at)), count)
+    }
+
+    /// The same for the sentinels in the client's own list.
+    pub(super) fn named_by_listed(&self, master: &[A], count: usize) -> Option<Instant> {
+        let listed = self.naming(master).filter(|witness| witness.is_listed);
+        latest_overlap(listed.map(|witness| (witness.known_since, witness.asked_at)), count)
+    }
+
+    /// Whether a sentinel outside the client's own list has replied.
+    pub(super) fn has_unlisted(&self) -> bool {
+        self.witnesses.iter().any(|witness| !witness.is_listed)
     }
 
     /// The latest instant after which every sentinel has listed this master's replicas.

@@ -5,6 +5,9 @@
 //! The promoted replica may return to its old master. The old master's client starts and pauses at
 //! any time. Each [`Flaw`] drops one condition of the proof, and must lead to two holders.
 //!
+//! If each listed address leads to one fixed sentinel, each side also has a client that counts only
+//! the listed sentinels, as version 0.3 does.
+//!
 //! The model stays within the limits that `docs/protocol.md` states. Time passes in seconds.
 
 use std::time::Duration;
@@ -51,6 +54,10 @@ enum Flaw {
     IgnoresPause,
     /// A replica that the client has not watched counts without the servers' report.
     TrustsUnwatchedReplica,
+    /// Any sentinel stands in for a listed one.
+    IgnoresList,
+    /// The successor's client does not miss the former master among the replicas.
+    OverlooksFormerMaster,
 }
 
 struct Sentinel {
@@ -70,6 +77,10 @@ struct World {
     sentinels: Vec<Sentinel>,
     /// The number of addresses in the clients' lists. Each leads to any sentinel within reach.
     listed: usize,
+    /// Whether they lead to the first sentinels instead.
+    is_list_fixed: bool,
+    /// The latest proof of the client that counts only the listed sentinels.
+    proven_by_list_at: Option<u64>,
     replicas: Vec<u8>,
     promoted_at: u64,
     marked_at: Option<u64>,
@@ -102,6 +113,8 @@ impl World {
             now: START,
             sentinels,
             listed: random.random_range(1..=2),
+            is_list_fixed: false,
+            proven_by_list_at: None,
             replicas: if random.random() { vec![PROMOTED] } else { vec![PROMOTED, LOYAL] },
             promoted_at,
             marked_at: None,
@@ -121,6 +134,10 @@ impl World {
         world
     }
 
+    fn with_fixed_list(seed: u64, flaw: Option<Flaw>) -> Self {
+        Self { is_list_fixed: true, ..Self::new(seed, flaw) }
+    }
+
     fn has(&self, flaw: Flaw) -> bool {
         self.flaw == Some(flaw)
     }
@@ -133,9 +150,22 @@ impl World {
         self.now += 1;
         self.disturb_sentinels();
 
+        if self.listed_naming(OLD, true) * 2 >= self.listed {
+            self.proven_by_list_at = Some(self.now);
+        }
+
         if (self.promoted_at..self.returns_at).contains(&self.now) && self.marked_at.is_none() {
             self.ask_sentinels(false);
-            if self.new.may_get_marker(&Protections::default()) {
+            let now = instant(self.now);
+            self.new.record_listing(
+                &Listing { requested_at: now, replicas: Vec::new() },
+                0,
+                self.max_ttl(),
+                now,
+            );
+
+            let is_marked_by_list = self.listed_naming(PROMOTED, false) * 2 > self.listed;
+            if is_marked_by_list || self.new.may_get_marker(&Protections::default()) {
                 self.marked_at = Some(self.now);
             }
         }
@@ -153,6 +183,17 @@ impl World {
         if self.random.random_bool(0.02) {
             self.sleeps_until = self.now + self.random.random_range(1..80);
         }
+    }
+
+    /// How many sentinels of a fixed list name `master` to a client on this side.
+    fn listed_naming(&self, master: u8, is_near: bool) -> usize {
+        if !self.is_list_fixed {
+            return 0;
+        }
+
+        let is_in_reach = |sentinel: &&Sentinel| self.now < CUT || sentinel.is_near == is_near;
+        let listed = self.sentinels[..self.listed].iter();
+        listed.filter(is_in_reach).filter(|sentinel| sentinel.names == master).count()
     }
 
     fn disturb_sentinels(&mut self) {
@@ -180,7 +221,8 @@ impl World {
     /// all.
     fn ask_sentinels(&mut self, is_near: bool) {
         for address in 0..self.sentinels.len() {
-            let sentinel = &self.sentinels[self.random.random_range(0..self.sentinels.len())];
+            let index = self.random.random_range(0..self.sentinels.len());
+            let sentinel = &self.sentinels[index];
             if self.now >= CUT && sentinel.is_near != is_near {
                 continue;
             }
@@ -188,11 +230,15 @@ impl World {
             let id = if self.has(Flaw::CountsAddresses) { address as u64 } else { sentinel.process };
             let group_size = if sentinel.is_reset { 1 } else { self.sentinels.len() };
             let group_size = if self.has(Flaw::IgnoresReportedNumber) { 0 } else { group_size };
+            let is_listed = !self.is_list_fixed || index < self.listed || self.has(Flaw::IgnoresList);
+            let former = if self.has(Flaw::OverlooksFormerMaster) { Vec::new() } else { vec![OLD] };
+            let replicas = if sentinel.names == OLD { self.replicas.clone() } else { former };
             let naming = |seconds| Naming {
                 sentinel: id.to_string(),
+                is_listed,
                 group_size,
                 master: sentinel.names,
-                replicas: (sentinel.names == OLD).then(|| self.replicas.clone()),
+                replicas: Some(replicas.clone()),
                 asked_at: instant(seconds),
             };
 
@@ -271,12 +317,12 @@ impl World {
     fn has_two_holders(&self) -> bool {
         let Some(marked_at) = self.marked_at else { return false };
         let is_successor_in_use = self.now < self.returns_at + MAX_TTL;
-        is_successor_in_use && self.old_lock_until().is_some_and(|until| until > marked_at + MAX_TTL)
+        let lock_until = self.old_lock_until().max(self.proven_by_list_at.map(|proof| proof + MAX_TTL));
+        is_successor_in_use && lock_until.is_some_and(|until| until > marked_at + MAX_TTL)
     }
 }
 
-fn finds_two_holders(seed: u64, flaw: Option<Flaw>) -> bool {
-    let mut world = World::new(seed, flaw);
+fn finds_two_holders(mut world: World) -> bool {
     while world.now < END && !world.has_two_holders() {
         world.advance();
     }
@@ -285,7 +331,17 @@ fn finds_two_holders(seed: u64, flaw: Option<Flaw>) -> bool {
 
 #[test]
 fn no_seed_gives_two_holders() {
-    assert_eq!((0..SEEDS).find(|&seed| finds_two_holders(seed, None)), None);
+    assert_eq!((0..SEEDS).find(|&seed| finds_two_holders(World::new(seed, None))), None);
+}
+
+#[test]
+fn no_seed_gives_two_holders_beside_clients_that_count_only_their_list() {
+    let find_seed = |flaw| (0..SEEDS).find(|&seed| finds_two_holders(World::with_fixed_list(seed, flaw)));
+    assert_eq!(find_seed(None), None);
+
+    for flaw in [Flaw::IgnoresList, Flaw::OverlooksFormerMaster] {
+        assert!(find_seed(Some(flaw)).is_some(), "{flaw:?}");
+    }
 }
 
 #[test]
@@ -301,7 +357,7 @@ fn each_flaw_gives_two_holders() {
         Flaw::IgnoresPause,
         Flaw::TrustsUnwatchedReplica,
     ] {
-        assert!((0..SEEDS).any(|seed| finds_two_holders(seed, Some(flaw))), "{flaw:?}");
+        assert!((0..SEEDS).any(|seed| finds_two_holders(World::new(seed, Some(flaw)))), "{flaw:?}");
     }
 }
 

@@ -26,7 +26,26 @@ impl Succession<u8> {
 
     fn named(&mut self, sentinel: &u8, master: &u8, replicas: Option<Vec<u8>>, asked_at: Instant) {
         let sentinel = sentinel.to_string();
-        self.record_naming(Naming { sentinel, group_size: 0, master: *master, replicas, asked_at });
+        self.record_naming(Naming {
+            sentinel,
+            is_listed: true,
+            group_size: 0,
+            master: *master,
+            replicas,
+            asked_at,
+        });
+    }
+
+    /// One of three sentinels names the old master. The client lists the first two.
+    fn named_by_one_of_three(&mut self, sentinel: u8, replicas: &[u8], millis: u64) {
+        self.record_naming(Naming {
+            sentinel: sentinel.to_string(),
+            is_listed: sentinel < 2,
+            group_size: 3,
+            master: OLD,
+            replicas: Some(replicas.to_vec()),
+            asked_at: at(millis),
+        });
     }
 
     fn listed(&mut self, listing: &Listing<u8>, offset: u64) {
@@ -50,8 +69,53 @@ fn proves(client: &Succession<u8>, millis: u64) -> bool {
 
 #[test]
 fn lock_needs_proof_within_the_longest_ttl_of_its_end() {
-    let needed = |ttl| proof_needed(at(100), Duration::from_millis(ttl), Duration::from_millis(30));
+    let needed = |ttl| {
+        proof_needed(at(100), Duration::from_millis(ttl), Duration::from_millis(30), MaxTtlSource::Client)
+    };
     assert_eq!([10, 30, 40].map(needed), [at(80), at(100), at(100)]);
+}
+
+#[test]
+fn longest_ttl_from_the_marker_allows_no_older_proof_than_the_default() {
+    let needed = |source| proof_needed(at(200_000), MAX_TTL / 3, MAX_TTL * 4, source);
+    assert_eq!(needed(MaxTtlSource::Client), at(90_000));
+    assert_eq!([MaxTtlSource::Unstated, MaxTtlSource::Nodes].map(needed), [at(180_000); 2]);
+}
+
+#[test]
+fn proof_needs_half_of_the_listed_sentinels_too() {
+    let mut client = Succession::default();
+    client.connect(vec![OLD], 1, at(0));
+    client.named_by_one_of_three(0, &[101], 10);
+    for millis in [10, 20] {
+        (2..4).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[101], millis));
+    }
+    assert!(proves(&client, 10) && !proves(&client, 11));
+
+    client.named_by_one_of_three(0, &[101], 20);
+    assert!(proves(&client, 20));
+}
+
+#[test]
+fn marker_needs_most_listed_sentinels_while_a_former_master_may_be_running() {
+    let may_get_marker = |client: &Succession<u8>| client.may_get_marker(&Protections::default());
+    let mut client = Succession::default();
+    client.connect(vec![OLD], 2, at(0));
+    (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[101], 0));
+    assert!(!may_get_marker(&client));
+
+    client.listed(&listing(10, &[]), 0);
+    assert!(!may_get_marker(&client));
+
+    client.listed(&listing(20, &[(101, 0)]), 0);
+    assert!(may_get_marker(&client));
+
+    // That listing says nothing about a server that becomes known later.
+    client.named_by_one_of_three(2, &REPLICAS, 30);
+    assert!(!may_get_marker(&client));
+
+    (0..2).for_each(|sentinel| client.named_by_one_of_three(sentinel, &REPLICAS, 40));
+    assert!(may_get_marker(&client));
 }
 
 #[test]
@@ -357,6 +421,7 @@ fn smaller_number_is_believed_once_a_whole_group_of_three_reports_it() {
             let sentinel = sentinel.to_string();
             client.record_naming(Naming {
                 sentinel,
+                is_listed: true,
                 group_size,
                 master: OLD,
                 replicas: None,
