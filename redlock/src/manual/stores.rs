@@ -53,6 +53,9 @@
 //!   sentinels to list the same addresses for them, or names for those. A TTL close to
 //!   `maxExpiration` also needs the permission `+wait`. No replica may have
 //!   `replica-announced no`, and one that was away counts only after `maxExpiration`.
+//! * While most sentinels are out of reach, a new client must also query each replica and the
+//!   sentinels that remain, to learn that no replica has just returned. If it cannot, or the replica
+//!   or those sentinels have just started, it waits for up to `maxExpiration`.
 //! * With a TTL within 15 s of `maxExpiration`, each grant and renewal may wait for a proof that the
 //!   master has no successor. It then fails unless `nodeTimeout` exceeds about six round trips.
 //!   `redlock doctor` checks for that proof, but `status` and `wait` do not.
