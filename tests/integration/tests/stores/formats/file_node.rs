@@ -24,13 +24,15 @@ struct Directory {
 impl Directory {
     /// Loads a fixture as if this boot and this time namespace had written it.
     fn load(fixture: &Fixture) -> Self {
-        let namespace = fs::metadata("/proc/self/ns/time").map_or(0, |namespace| namespace.ino());
-        Self::load_as(fixture, &format!("clock-{}-{namespace}", boot_id()))
+        Self::load_as(fixture, &own_folder())
     }
 
     /// Loads a fixture, and gives this name to the folder of its clock.
     fn load_as(fixture: &Fixture, folder: &str) -> Self {
-        let root = directory_on_disk().unwrap();
+        Self::load_into(directory_on_disk().unwrap(), fixture, folder)
+    }
+
+    fn load_into(root: TempDir, fixture: &Fixture, folder: &str) -> Self {
         let files = fixture.saved["files"].as_table().unwrap();
         let saved_folder = files.keys().find_map(|name| name.strip_suffix("/alive")).unwrap();
 
@@ -54,6 +56,11 @@ impl Directory {
     fn has(&self, file: &str) -> bool {
         self.folder.join(file).exists()
     }
+}
+
+fn own_folder() -> String {
+    let namespace = fs::metadata("/proc/self/ns/time").map_or(0, |namespace| namespace.ino());
+    format!("clock-{}-{namespace}", boot_id())
 }
 
 fn boot_id() -> String {
@@ -160,7 +167,7 @@ mod containers {
 
         // A new lock needs two inodes on tmpfs, and this format has two released locks.
         let fixture = Fixture::load("3/directory.toml");
-        let directory = Directory::load(&fixture);
+        let directory = Directory::load_into(TempDir::new().unwrap(), &fixture, &own_folder());
         let locks = directory.connect(fixture.clocks());
         let others: Vec<_> = std::iter::from_fn(|| tempfile::tempfile().ok()).collect();
 

@@ -107,7 +107,15 @@ pub(super) fn lacks_cas_values(setup: &mut Setup) {
 }
 
 pub(super) fn is_replaced_by_a_cluster_member(setup: &mut Setup) {
-    replace_by_redis(setup, RedisServer::options().arg("--cluster-enabled", "yes"));
+    let mut options = RedisServer::options().arg("--cluster-enabled", "yes");
+
+    // An outgoing connection may have the default port of the bus. Redis 6 cannot choose another.
+    let setting = RedisServer::start().unwrap().command(&["CONFIG", "GET", "cluster-port"]).unwrap();
+    if !setting.texts().is_empty() {
+        let bus_port = redlock::testing::servers::free_port("127.0.0.1").unwrap();
+        options = options.arg("--cluster-port", bus_port.to_string());
+    }
+    replace_by_redis(setup, options);
 }
 
 pub(super) fn is_replaced_by_another_store(setup: &mut Setup) {
