@@ -23,8 +23,6 @@
 mod attachment;
 mod census;
 #[cfg(test)]
-mod model;
-#[cfg(test)]
 mod tests;
 
 use std::time::Duration;

@@ -1,5 +1,7 @@
 use proptest::prelude::*;
 
+mod model;
+
 use super::super::ListedReplica;
 use super::*;
 use crate::protocol::safety::tests::at;

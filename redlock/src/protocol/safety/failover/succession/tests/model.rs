@@ -15,9 +15,9 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::super::{ListedReplica, Listing};
-use super::attachment::{Attachment, MAX_UNWATCHED};
-use super::{Naming, Succession, Tenure};
+use super::super::super::{ListedReplica, Listing};
+use super::super::attachment::{Attachment, MAX_UNWATCHED};
+use super::super::{Naming, Succession, Tenure};
 use crate::id::Instant;
 use crate::protections::Protections;
 use crate::protocol::safety::tests::at;
