@@ -73,25 +73,6 @@ fn server_that_evicted_at_the_start_votes_once_its_evicted_locks_have_ended() {
 }
 
 #[test]
-fn evicting_server_that_missed_the_start_votes_once_its_evicted_locks_have_ended() {
-    let fleet = Fleet::new(3);
-    fleet.server(0).examination.findings.push(evicts());
-    fleet.server(0).is_down = true;
-    let client = fleet.run(fleet.builder(0..3).build()).unwrap();
-    let checks = &client.client.driver.checks;
-    fleet.server(0).is_down = false;
-    fleet.time.advance(2 * SECOND);
-    assert!(checks.is_unfit(0));
-
-    fleet.server(0).examination.findings.clear();
-    fleet.time.advance(2 * SECOND);
-    assert_eq!(checks.state(0), CheckState::Passed);
-
-    let risk = checks.eviction(0).risk(fleet.time.now());
-    assert!(matches!(risk, Some(EvictionRisk::Recent(left)) if left > MAX_TTL - 2 * SECOND), "{risk:?}");
-}
-
-#[test]
 fn sign_of_a_wrong_address_stops_the_first_start() {
     let fleet = Fleet::new(3);
     let start_on_new_nodes = || fleet.run(fleet.builder(3..6).build());

@@ -49,8 +49,8 @@ struct Record {
     /// The server that the latest checks have refused.
     refused: Option<Probed>,
     state: CheckState,
-    /// What the checks have shown about eviction. It outlasts the server, because a restart does
-    /// not end the locks that were evicted.
+    /// The result of the checks since a server passed. It outlasts that server, because a restart
+    /// does not end the locks that were evicted.
     eviction: Eviction,
     /// The text and advice of the latest check, if it found eviction.
     eviction_finding: Option<String>,
@@ -185,15 +185,6 @@ impl Checks {
         let record = &mut lock(&self.records)[node];
         record.eviction = record.eviction.after_check(text.is_some(), now, longest_lock);
         record.eviction_finding = text;
-    }
-
-    /// Records the error about eviction for which a server has failed the checks.
-    pub(crate) fn record_refused_eviction(&self, node: usize, finding: &Finding) {
-        let text = finding.to_string_without_node();
-
-        let record = &mut lock(&self.records)[node];
-        record.eviction = Eviction::On;
-        record.eviction_finding = Some(text);
     }
 
     pub(crate) fn eviction(&self, node: usize) -> Eviction {

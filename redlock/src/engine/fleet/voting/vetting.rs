@@ -215,11 +215,6 @@ pub(crate) fn conclude(
 
     let refused = report.refused(strict);
     if !refused.is_empty() {
-        // Once an evicting server is corrected, its votes must wait for the locks that it has lost.
-        if let Some(finding) = report.eviction(address) {
-            driver.checks.record_refused_eviction(node, finding);
-        }
-
         driver.checks.refuse(node, server);
         let detail = OneLine(&refused).to_string();
         let error = NodeError::not_applied(&address.into(), NodeErrorKind::Unsupported, detail);
