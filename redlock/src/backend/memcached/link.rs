@@ -141,27 +141,28 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
         biased;
         failure = watch_over(shard, connection) => failure,
         failure = moved => failure,
-        failure = Box::pin(until_switched(shard, connection, &own)) => failure,
+        failure = Box::pin(until_switched(shard, connection, attempt.peer, &own)) => failure,
     })
 }
 
 /// Completes when new connections reach a different server than the open one.
-async fn until_switched(shard: &Shard, connection: &Connection, own: &ServerId) -> Failure {
+async fn until_switched(shard: &Shard, connection: &Connection, peer: SocketAddr, own: &ServerId) -> Failure {
     // Without the restart guard, the server may be one of several proxies in front of one cache.
     if !shard.config.is_guarded() {
         return std::future::pending().await;
     }
 
-    shard.dialer.until_switched(&shard.ttls, || reaches_other_server(shard, connection, own)).await
+    shard.dialer.until_switched(&shard.ttls, || reaches_other_server(shard, connection, peer, own)).await
 }
 
 async fn reaches_other_server(
     shard: &Shard,
     connection: &Connection,
+    peer: SocketAddr,
     own: &ServerId,
 ) -> Result<bool, Failure> {
-    let addresses = shard.dialer.resolve(&shard.server).await?;
-    let Some(found) = identify(shard, addresses).await? else { return Ok(false) };
+    // Do not look the host name up again, because holders may follow a name that has moved.
+    let Some(found) = identify(shard, vec![peer]).await? else { return Ok(false) };
     if found == *own {
         return Ok(false);
     }

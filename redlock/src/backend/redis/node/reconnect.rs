@@ -222,9 +222,24 @@ async fn until_switched(state: &NodeState, connection: &Arc<Connection>) -> Fail
     state.dialer.until_switched(&state.ttls, || boxed(reaches_other_master(state, connection))).await
 }
 
-async fn reaches_other_master(state: &NodeState, connection: &Arc<Connection>) -> Result<bool, Failure> {
+/// Opens another connection to the peer of this one. It does not look the host name up again,
+/// because holders may follow a name that has moved.
+async fn connect_to_peer(state: &NodeState, connection: &Connection) -> Result<ConnectionGuard, Failure> {
     let credentials = login::credentials(&state.dialer, &state.config).await?;
-    let guard = ConnectionGuard::open(&state.dialer, &state.config, credentials.as_ref()).await?;
+
+    #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
+    let Peer::Tcp(address) = connection.peer else {
+        return ConnectionGuard::open(&state.dialer, &state.config, credentials.as_ref()).await;
+    };
+
+    let server = state.config.endpoint();
+    let (guard, _) =
+        ConnectionGuard::connect(&state.dialer, &server, vec![address], credentials.as_ref()).await?;
+    Ok(guard)
+}
+
+async fn reaches_other_master(state: &NodeState, connection: &Arc<Connection>) -> Result<bool, Failure> {
+    let guard = connect_to_peer(state, connection).await?;
     let master = state.dialer.timed("INFO", read_server(&guard.connection)).await?;
 
     // Compare only the process, because a backup changes the replication id.

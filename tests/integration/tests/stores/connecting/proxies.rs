@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use redlock::testing::servers::MemcachedServer;
+use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::router;
 
 use super::dead_ends::closed_port;
@@ -83,6 +84,19 @@ fn redis_holder_stops_after_a_proxy_has_switched() {
 fn memcached_holder_stops_after_a_proxy_has_switched() {
     let [old, new] = [(); 2].map(|()| MemcachedServer::start().unwrap());
     assert_holder_stops("memcached", old.address(), new.address());
+}
+
+#[test]
+fn moved_name_is_no_switched_proxy() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let resolver = Resolver::new(&[&old.address()]);
+    let builder = client("redis://server.test").env(resolver.clone());
+    let (_locks, guard) = holder(builder.restart_guard(true).ttl(SHORT_TTL).max_ttl(SHORT_TTL));
+
+    resolver.set(&[&new.address()]);
+
+    eventually("the lock is restored on the new server", || !new.lock_keys().unwrap().is_empty());
+    assert!(guard.is_valid());
 }
 
 #[test]
