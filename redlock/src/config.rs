@@ -109,6 +109,7 @@
 // The first definition of a link wins. The later ones are for builds without that store.
 #![cfg_attr(feature = "file", doc = "[choosing]: crate::backend::file")]
 #![cfg_attr(feature = "redis", doc = "[planned failover]: crate::backend::redis::RedisConfig::sentinel")]
+//! [clients differ]: ../struct.LocksBuilder.html#method.max_ttl
 //! [endings]: crate::Lock::takeover_delay
 //! [choosing]: crate::backend
 //! [planned failover]: crate::backend

@@ -20,7 +20,6 @@ use crate::backend::common::typos;
 use crate::backend::redis::config::topology::Topology;
 use crate::env::Env;
 use crate::protocol::safety::replacement::QuarantineTimer;
-use crate::protocol::safety::restart::MaxTtlSource;
 pub use error::RedisConfigError;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as
@@ -55,8 +54,9 @@ pub struct RedisConfig {
     pub(crate) fast_round_trip: Option<Duration>,
     /// The quarantine settings for a Cluster, which has no marker. Unused otherwise.
     pub(crate) quarantine: QuarantineTimer,
-    /// The origin of `maxExpiration`, which decides how old a proof from the sentinels may be.
-    pub(crate) max_ttl_source: MaxTtlSource,
+    /// Whether the client has set `maxExpiration`, which decides how old a proof from the sentinels
+    /// may be.
+    pub(crate) is_max_ttl_stated: bool,
 }
 
 impl RedisConfig {
@@ -86,7 +86,7 @@ impl RedisConfig {
             expects_config_get: false,
             fast_round_trip: None,
             quarantine: QuarantineTimer::with_defaults(None),
-            max_ttl_source: MaxTtlSource::Unstated,
+            is_max_ttl_stated: false,
         }
     }
 

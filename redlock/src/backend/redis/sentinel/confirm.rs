@@ -102,7 +102,7 @@ impl NeededProof {
         let timeout =
             if timeout.is_zero() { state.config.access.reply_timeout(MIN_TIMEOUT) } else { timeout };
         let now = state.env.now();
-        let as_of = proof_needed(now, ttl, max_ttl, state.config.max_ttl_source);
+        let as_of = proof_needed(now, ttl, max_ttl, state.config.is_max_ttl_stated);
         Some(Self { as_of, give_up_at: now.saturating_add(timeout / 8 * 7) })
     }
 }

@@ -102,19 +102,22 @@ pub(super) fn refusal(state: &NodeState) -> Failure {
     Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
 }
 
+/// A reset during a partition makes the sentinels forget a former master that still grants locks.
+const RESET_ADVICE: &str = "If some are gone, and you have checked that neither they nor a former master still \
+                            run, run SENTINEL RESET on the others";
+
 /// The advice for a client that reaches too few sentinels.
 pub(super) fn how_to_reach_sentinels(state: &NodeState) -> String {
     let succession = state.failover.succession();
     let size = succession.evidence.sentinels();
     if succession.roster.count(state.config.topology.sentinels()) >= size {
-        return "bring the sentinels back, or remove those that are gone from addrs and run SENTINEL RESET on the others"
-            .to_owned();
+        return format!("bring the sentinels back, or remove those that are gone from addrs. {RESET_ADVICE}");
     }
 
     format!(
         "there are {size} sentinels, so bring back any that are down, allow +info +sentinel|sentinels \
          +sentinel|myid on them, and let clients reach the addresses that they announce. Or stop all clients, and \
-         list each sentinel in addrs. If some are gone, run SENTINEL RESET on the others"
+         list each sentinel in addrs. {RESET_ADVICE}"
     )
 }
 

@@ -30,7 +30,7 @@ use std::time::Duration;
 use super::{Listing, MAX_REPLICAS};
 use crate::id::Instant;
 use crate::protections::Protections;
-use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
+use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 pub(crate) use attachment::Tenure;
 use attachment::{Attachment, Look, MAX_UNWATCHED};
 use census::Census;
@@ -38,11 +38,15 @@ pub(crate) use census::Naming;
 
 /// The earliest instant for which a lock needs proof, if its request was sent at `sent`. A key
 /// that outlasts `max_ttl` needs a new proof, which covers as much of it as any proof can.
-pub(crate) fn proof_needed(sent: Instant, ttl: Duration, max_ttl: Duration, source: MaxTtlSource) -> Instant {
+pub(crate) fn proof_needed(
+    sent: Instant,
+    ttl: Duration,
+    max_ttl: Duration,
+    is_max_ttl_stated: bool,
+) -> Instant {
     // A value that only the marker stores is lost if the successor is empty. Its quarantine then
     // has the default length.
-    let quarantine =
-        if source == MaxTtlSource::Client { max_ttl } else { max_ttl.min(DEFAULT_MAX_TTL.get()) };
+    let quarantine = if is_max_ttl_stated { max_ttl } else { max_ttl.min(DEFAULT_MAX_TTL.get()) };
     sent.saturating_sub(quarantine.saturating_sub(ttl))
 }
 
@@ -240,7 +244,10 @@ impl<A: Clone + PartialEq> Succession<A> {
 
         let acknowledged = master.acknowledged_by_all(listing);
         master.misses_replica = acknowledged.is_none();
-        master.leads_all_servers = acknowledged.is_some() && listing.requested_at >= master.chosen_at;
+
+        // Sentinels that were reset during a partition know no replica, which proves nothing.
+        let has_all_replicas = acknowledged.is_some() && !listing.replicas.is_empty();
+        master.leads_all_servers = has_all_replicas && listing.requested_at >= master.chosen_at;
 
         // Keep a checkpoint until it is passed, because a busy master is always ahead of its
         // replicas.

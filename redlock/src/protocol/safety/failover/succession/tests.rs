@@ -1,6 +1,6 @@
-use proptest::prelude::*;
-
 mod model;
+
+use proptest::prelude::*;
 
 use super::super::ListedReplica;
 use super::*;
@@ -71,17 +71,15 @@ fn proves(client: &Succession<u8>, millis: u64) -> bool {
 
 #[test]
 fn lock_needs_proof_within_the_longest_ttl_of_its_end() {
-    let needed = |ttl| {
-        proof_needed(at(100), Duration::from_millis(ttl), Duration::from_millis(30), MaxTtlSource::Client)
-    };
+    let needed = |ttl| proof_needed(at(100), Duration::from_millis(ttl), Duration::from_millis(30), true);
     assert_eq!([10, 30, 40].map(needed), [at(80), at(100), at(100)]);
 }
 
 #[test]
 fn longest_ttl_from_the_marker_allows_no_older_proof_than_the_default() {
-    let needed = |source| proof_needed(at(200_000), MAX_TTL / 3, MAX_TTL * 4, source);
-    assert_eq!(needed(MaxTtlSource::Client), at(90_000));
-    assert_eq!([MaxTtlSource::Unstated, MaxTtlSource::Nodes].map(needed), [at(180_000); 2]);
+    let needed = |is_stated| proof_needed(at(200_000), MAX_TTL / 3, MAX_TTL * 4, is_stated);
+    assert_eq!(needed(true), at(90_000));
+    assert_eq!(needed(false), at(180_000));
 }
 
 #[test]
@@ -118,6 +116,17 @@ fn marker_needs_most_listed_sentinels_while_a_former_master_may_be_running() {
 
     (0..2).for_each(|sentinel| client.named_by_one_of_three(sentinel, &REPLICAS, 40));
     assert!(may_get_marker(&client));
+}
+
+#[test]
+fn master_without_any_replica_needs_most_listed_sentinels_for_a_marker() {
+    let mut client = Succession::default();
+    client.connect(vec![OLD], 2, at(0));
+    (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[], 0));
+
+    client.listed(&listing(10, &[]), 0);
+
+    assert!(!client.may_get_marker(&Protections::default()));
 }
 
 #[test]
