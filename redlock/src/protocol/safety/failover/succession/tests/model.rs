@@ -33,6 +33,8 @@ const OLD: u8 = 0;
 const PROMOTED: u8 = 1;
 /// A second replica, which stays with the old master.
 const LOYAL: u8 = 2;
+/// A replica that has joined the successor.
+const FOLLOWER: u8 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Flaw {
@@ -157,8 +159,9 @@ impl World {
         if (self.promoted_at..self.returns_at).contains(&self.now) && self.marked_at.is_none() {
             self.ask_sentinels(false);
             let now = instant(self.now);
+            let follower = ListedReplica { address: FOLLOWER, acknowledged: Some(0), lag: Duration::ZERO };
             self.new.record_listing(
-                &Listing { requested_at: now, replicas: Vec::new() },
+                &Listing { requested_at: now, replicas: vec![follower] },
                 0,
                 self.max_ttl(),
                 now,
