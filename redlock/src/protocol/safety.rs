@@ -184,8 +184,8 @@
 //! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
 //! | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | Only with Sentinel or Cluster: a new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
 //! | `backend/common/dial/other_addresses.rs`, `backend/redis/node/address_check.rs` | The first connection compares the masters at all addresses of its host name. The tests `connecting::shared_names` show it | | |
-//! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved. With only one node, it also leaves a server that new connections do not reach. The tests `connecting::proxies` show that | `moved_name` | `scenarios::name_moves` |
-//! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
+//! | `backend/common/dial/moves.rs`, `backend/common/dial/switches.rs` | A client leaves a server whose name has moved. With only one node, it uses neither server while a proxy leads new connections past the old one. The tests `connecting::proxies` show that | `moved_name` | `scenarios::name_moves` |
+//! | `backend/redis/sentinel.rs`, `backend/redis/sentinel/replies.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
 //!
 //! # The command

@@ -9,6 +9,8 @@ mod other_addresses;
 mod plain_text;
 mod secrets;
 mod stream;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+pub(crate) mod switches;
 
 use std::io;
 use std::net::SocketAddr;

@@ -57,9 +57,6 @@ pub(crate) struct Ttls {
     last_end: Mutex<Instant>,
     /// Notified at each check that finds a new TTL.
     used: Notify,
-    /// Whether the last connection was ended because a proxy has switched to another server.
-    #[cfg(any(feature = "redis", feature = "memcached"))]
-    is_switched: std::sync::atomic::AtomicBool,
     /// The length of the current silence in milliseconds, if only a long TTL keeps the connection
     /// open. Otherwise 0.
     excused_millis: AtomicU64,
@@ -123,29 +120,6 @@ impl Ttls {
             }
             self.used.notified().await;
         }
-    }
-
-    /// Makes the next call of [`expire_after_switch`](Self::expire_after_switch) wait.
-    #[cfg(any(feature = "redis", feature = "memcached"))]
-    pub(crate) fn note_switch(&self) {
-        self.is_switched.store(true, Ordering::Relaxed);
-    }
-
-    /// After a proxy has switched, waits until nothing that the old server has granted is valid. Call
-    /// this between connections, when no vote can arrive any more.
-    ///
-    /// A holder must not restore its lock on the new server. Its key on the old one would expire, and
-    /// that server would grant the lock to a client that still reaches it.
-    #[cfg(any(feature = "redis", feature = "memcached"))]
-    pub(crate) async fn expire_after_switch(&self, env: &dyn Env) {
-        if !self.is_switched.swap(false, Ordering::Relaxed) {
-            return;
-        }
-
-        // Include the requests since the last check.
-        self.tolerated_silence(env.now());
-        let last_end = *lock(&self.last_end);
-        env.sleep_until(last_end).await;
     }
 
     fn record_use(&self, end: Instant) {
@@ -357,22 +331,20 @@ mod tests {
 
     #[test]
     #[cfg(any(feature = "redis", feature = "memcached"))]
-    fn switch_delays_one_connection_until_the_last_validity_ends() {
+    fn server_is_in_use_until_the_last_validity_ends() {
         let access = Access { max_validity: Duration::from_secs(600), ..Access::default() };
 
-        for (ttl, expected) in [(10, 10), (300, 300), (86_400, 600)] {
+        for (ttl, in_use) in [(10, 10), (300, 300), (86_400, 600)] {
             let sim = VirtualEnv::new(1);
             let env = sim.env();
             let ttls = Ttls::new(&access);
-            let delay = || {
-                let start = env.now();
-                ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap());
-                sim.block_on(ttls.expire_after_switch(&*env));
-                env.now().saturating_since(start).as_secs()
-            };
+            ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap());
+            ttls.tolerated_silence(env.now());
 
-            ttls.note_switch();
-            assert_eq!([delay(), delay()], [expected, 0]);
+            sim.advance(Duration::from_secs(in_use - 1));
+            assert!(ttls.until_in_use(&*env).now_or_never().is_some());
+            sim.advance(Duration::from_secs(1));
+            assert!(ttls.until_in_use(&*env).now_or_never().is_none());
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, select};
 
 use super::clock::{MAX_END, MAX_FIRST_ROUND_TRIP, MAX_RELATIVE_END, Process};
 use super::codec::{Pipeline, Response};
@@ -15,6 +15,7 @@ use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
 use super::{addresses, canary, eviction, keys};
 use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::switches::{Route, Watched};
 use crate::backend::common::dial::{Stream, gets_reaction};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
@@ -56,8 +57,6 @@ pub(super) async fn keep(shard: Arc<Shard>) {
 
 /// Opens a connection and serves it. Returns the failure that ended it.
 async fn connect(shard: &Arc<Shard>) -> Failure {
-    shard.ttls.expire_after_switch(&*shard.env).await;
-
     let Err(failure) = try_connect(shard).await;
     let failure = shard.dialer.on_failure(failure);
     if shard.config.is_sharded() { failure.about(&shard.server.to_string()) } else { failure }
@@ -132,44 +131,49 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
 
     shard.dialer.on_accepted();
     shard.state.set(ConnectionState::Connected(Arc::new(session)));
-    let _up = shard.telemetry.up();
 
-    // The connection is used until it fails, or until its host name or its address leads to another server.
+    // The connection is used until it fails, or until its host name leads to another server.
     let is_same = |addresses| is_same_server(shard, addresses, &own);
-    let moved = Box::pin(shard.dialer.until_moved(&shard.server, vec![attempt.peer], is_same));
-    End::Failed(tokio::select! {
-        biased;
-        failure = watch_over(shard, connection) => failure,
-        failure = moved => failure,
-        failure = Box::pin(until_switched(shard, connection, attempt.peer, &own)) => failure,
-    })
-}
+    let serve = Box::pin(async {
+        tokio::select! {
+            biased;
+            failure = watch_over(shard, connection) => failure,
+            failure = shard.dialer.until_moved(&shard.server, vec![attempt.peer], is_same) => failure,
+        }
+    });
 
-/// Completes when new connections reach a different server than the open one.
-async fn until_switched(shard: &Shard, connection: &Connection, peer: SocketAddr, own: &ServerId) -> Failure {
     // Without the restart guard, the server may be one of several proxies in front of one cache.
-    if !shard.config.is_guarded() {
-        return std::future::pending().await;
-    }
-
-    shard.dialer.until_switched(&shard.ttls, || reaches_other_server(shard, connection, peer, own)).await
+    let route = OpenRoute { shard, connection, peer: attempt.peer, own: &own };
+    let Shard { dialer, ttls, telemetry, state, .. } = shard;
+    let watched = Watched { dialer, ttls, telemetry, state };
+    End::Failed(watched.serve(shard.config.is_guarded().then_some(&route), serve).await)
 }
 
-async fn reaches_other_server(
-    shard: &Shard,
-    connection: &Connection,
+struct OpenRoute<'a> {
+    shard: &'a Shard,
+    connection: &'a Connection,
     peer: SocketAddr,
-    own: &ServerId,
-) -> Result<bool, Failure> {
-    // Do not look the host name up again, because holders may follow a name that has moved.
-    let Some(found) = identify(shard, vec![peer]).await? else { return Ok(false) };
-    if found == *own {
-        return Ok(false);
+    own: &'a ServerId,
+}
+
+impl Route for OpenRoute<'_> {
+    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Failure>> {
+        Box::pin(async {
+            // Do not look the host name up again, because holders may follow a name that has moved.
+            let Some(found) = identify(self.shard, vec![self.peer]).await? else { return Ok(false) };
+            if found == *self.own {
+                return Ok(false);
+            }
+
+            // A flush gives the same server a new id, which the open connection then shows too.
+            let current = read_identity(self.shard, self.connection).await?;
+            Ok(current.is_some_and(|current| current != found))
+        })
     }
 
-    // A flush gives the same server a new id, which the open connection then shows too.
-    let current = read_identity(shard, connection).await?;
-    Ok(current.is_some_and(|current| current != found))
+    fn is_old_server_running(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { read_identity(self.shard, self.connection).await.is_ok() })
+    }
 }
 
 /// Whether the addresses lead to this process. Two containers can have the same pid and start time,

@@ -1,8 +1,7 @@
-//! Detects that a host name has moved to another server, or that a proxy has switched to one.
+//! Detects that a host name has moved to another server.
 //!
-//! An open connection outlives its DNS record, and the route of a proxy or a Kubernetes Service. A
-//! holder that stayed connected to the old servers would keep renewing there forever, while new
-//! clients acquire the same lock on the new servers.
+//! An open connection outlives its DNS record. A holder that stayed connected to the old servers
+//! would keep renewing there forever, while new clients acquire the same lock on the new servers.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -10,8 +9,6 @@ use std::net::SocketAddr;
 use super::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
-#[cfg(any(feature = "redis", feature = "memcached"))]
-use crate::backend::common::silence::Ttls;
 use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
 
@@ -60,33 +57,6 @@ impl Dialer {
             // The newest addresses go first, so that the limit drops the oldest.
             known.splice(..0, addresses);
             known.truncate(MAX_KNOWN_ADDRESSES);
-        }
-    }
-
-    /// Completes when `is_other` finds that a new connection reaches another server than the open
-    /// one. Only asks while the server may have a lock of this client. The next connection must wait
-    /// for [`Ttls::expire_after_switch`].
-    ///
-    /// A check that fails proves nothing. The server may be at its connection limit, or the password
-    /// may have changed, and then the open connection is the only way to renew.
-    #[cfg(any(feature = "redis", feature = "memcached"))]
-    pub(crate) async fn until_switched<F: Future<Output = Result<bool, Failure>> + Send>(
-        &self,
-        ttls: &Ttls,
-        is_other: impl Fn() -> F,
-    ) -> Failure {
-        let Some(interval) = self.access.identify_interval else { return pending().await };
-
-        loop {
-            sleep(&*self.env, interval).await;
-            ttls.until_in_use(&*self.env).await;
-
-            if is_other().await == Ok(true) {
-                ttls.note_switch();
-                let detail = "new connections to this address lead to another server, which this client will use \
-                              once its locks on the old one have expired";
-                return Failure::new(NodeErrorKind::Unreachable, detail);
-            }
         }
     }
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::{Either, FutureExt as _, OptionFuture, join3, pending, select, try_join};
+use futures::future::{BoxFuture, Either, FutureExt as _, OptionFuture, join3, pending, select, try_join};
 
 use super::address_check::require_one_master;
+use crate::backend::common::dial::switches::{Route, Watched};
 use crate::backend::common::dial::{Dialer, gets_reaction};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
@@ -55,8 +56,6 @@ async fn attempt(state: &Arc<NodeState>) -> Failure {
 
 /// Opens a connection and serves it. Returns the failure that ended it.
 async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
-    state.ttls.expire_after_switch(&*state.env).await;
-
     let config = match sentinel::find(state).await {
         Ok(config) => config,
         Err(failure) => return failure,
@@ -75,8 +74,7 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
         Ok(Connected { guard, session, valid_for }) => {
             state.dialer.on_accepted();
             state.connectivity.set(ConnectionState::Connected(Arc::new(session)));
-            let _up = state.telemetry.up();
-            let failure = serve(state, &config, &guard.connection, valid_for).await;
+            let failure = boxed(serve_until_switched(state, &config, &guard.connection, valid_for)).await;
 
             // Close the connection before its state changes, so that no request is left waiting on
             // it.
@@ -199,9 +197,7 @@ async fn is_current_server(
     config: &RedisConfig,
     addresses: Vec<SocketAddr>,
 ) -> Result<bool, Failure> {
-    let credentials = login::credentials(&state.dialer, config).await?;
-    let (guard, _) =
-        ConnectionGuard::connect(&state.dialer, &config.endpoint(), addresses, credentials.as_ref()).await?;
+    let guard = connect_again(state, config, addresses).await?;
     let server = read_server(&guard.connection).await?;
 
     // Servers without ids cannot be distinguished.
@@ -211,46 +207,78 @@ async fn is_current_server(
     Ok(state.connectivity.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
-/// Completes when new connections reach a different master than the open one.
-async fn until_switched(state: &NodeState, connection: &Arc<Connection>) -> Failure {
-    // Without the restart guard, the server may be a service with several proxies that each have
-    // their own id. The master that sentinels name is compared with their description of it.
-    if !state.config.restart_guard || state.config.topology != Topology::Fixed {
-        return pending().await;
+/// Opens a further connection, and logs in. A Unix socket needs no `addresses`.
+async fn connect_again(
+    state: &NodeState,
+    config: &RedisConfig,
+    addresses: Vec<SocketAddr>,
+) -> Result<ConnectionGuard, Failure> {
+    let credentials = login::credentials(&state.dialer, config).await?;
+    if addresses.is_empty() {
+        return ConnectionGuard::open(&state.dialer, config, credentials.as_ref()).await;
     }
 
-    state.dialer.until_switched(&state.ttls, || boxed(reaches_other_master(state, connection))).await
-}
-
-/// Opens another connection to the peer of this one. It does not look the host name up again,
-/// because holders may follow a name that has moved.
-async fn connect_to_peer(state: &NodeState, connection: &Connection) -> Result<ConnectionGuard, Failure> {
-    let credentials = login::credentials(&state.dialer, &state.config).await?;
-
-    #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
-    let Peer::Tcp(address) = connection.peer else {
-        return ConnectionGuard::open(&state.dialer, &state.config, credentials.as_ref()).await;
-    };
-
-    let server = state.config.endpoint();
+    let server = config.endpoint();
     let (guard, _) =
-        ConnectionGuard::connect(&state.dialer, &server, vec![address], credentials.as_ref()).await?;
+        ConnectionGuard::connect(&state.dialer, &server, addresses, credentials.as_ref()).await?;
     Ok(guard)
 }
 
-async fn reaches_other_master(state: &NodeState, connection: &Arc<Connection>) -> Result<bool, Failure> {
-    let guard = connect_to_peer(state, connection).await?;
-    let master = state.dialer.timed("INFO", read_server(&guard.connection)).await?;
+/// Serves a connection, and watches for a proxy that switches to another master.
+async fn serve_until_switched(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    valid_for: Option<Duration>,
+) -> Failure {
+    // Without the restart guard, the server may be a service with several proxies that each have
+    // their own id. The master that sentinels name is compared with their description of it.
+    let is_watched = state.config.restart_guard && state.config.topology == Topology::Fixed;
+    let route = OpenRoute { state, connection };
 
-    // Compare only the process, because a backup changes the replication id.
-    if state.connectivity.now().session().is_none_or(|session| session.server.run_id == master.run_id) {
-        return Ok(false);
+    let NodeState { dialer, ttls, telemetry, connectivity, .. } = state;
+    let watched = Watched { dialer, ttls, telemetry, state: connectivity };
+    watched.serve(is_watched.then_some(&route), boxed(serve(state, config, connection, valid_for))).await
+}
+
+struct OpenRoute<'a> {
+    state: &'a NodeState,
+    connection: &'a Arc<Connection>,
+}
+
+impl OpenRoute<'_> {
+    /// Fails unless the server is a master.
+    async fn run_id(&self, connection: &Arc<Connection>) -> Result<String, Failure> {
+        Ok(self.state.dialer.timed("INFO", read_server(connection)).await?.run_id)
+    }
+}
+
+impl Route for OpenRoute<'_> {
+    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Failure>> {
+        Box::pin(async {
+            // Do not look the host name up again, because holders may follow a name that has moved.
+            let addresses = match self.connection.peer {
+                Peer::Tcp(address) => vec![address],
+                #[cfg(unix)]
+                Peer::Unix(_) => Vec::new(),
+            };
+            let guard = connect_again(self.state, &self.state.config, addresses).await?;
+            let found = self.run_id(&guard.connection).await?;
+
+            // Compare only the process, because a backup changes the replication id.
+            if self.state.connectivity.now().session().is_some_and(|session| session.server.run_id == found) {
+                return Ok(false);
+            }
+
+            // If the old server has died or become a replica, it grants nothing more. That is a
+            // restart or a failover, after which holders may keep their locks.
+            Ok(self.run_id(self.connection).await? != found)
+        })
     }
 
-    // If the old server has died or become a replica, it grants nothing more. That is a restart or a
-    // failover, after which holders may keep their locks.
-    let current = read_server(connection).await?;
-    Ok(current.run_id != master.run_id)
+    fn is_old_server_running(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { self.run_id(self.connection).await.is_ok() })
+    }
 }
 
 /// Whether a new connection to the server of `config` gets a reply or is refused.
@@ -322,7 +350,6 @@ async fn until_unusable(
         why = silent => why,
         why = sentinel::watch(state, config) => why,
         why = boxed(until_moved(state, config, connection)) => why,
-        why = boxed(until_switched(state, connection)) => why,
         never = aof::keep_signed(state) => never,
         never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => never,
     }

@@ -52,7 +52,8 @@ fn holder(builder: LocksBuilder) -> (Locks, LockGuard) {
     (locks, guard)
 }
 
-fn assert_holder_stops(scheme: &str, old: String, new: String) {
+/// `stop_old` ends the old server's service.
+fn assert_client_follows_only_later(scheme: &str, old: String, new: String, stop_old: impl FnOnce()) {
     let proxy = Proxy::before(old.clone());
     let (locks, guard) = holder(proxy.client(scheme).ttl(SHORT_TTL / 2));
     let node = &locks.nodes()[0];
@@ -66,6 +67,11 @@ fn assert_holder_stops(scheme: &str, old: String, new: String) {
     let _second = block_on(waiter.lock("job").wait_at_most(5 * SHORT_TTL).acquire()).unwrap();
     assert!(!guard.is_valid());
 
+    proxy.await_check();
+    let error = probe(node).unwrap_err().to_string();
+    assert!(error.contains("stop the old server"), "{error}");
+
+    stop_old();
     eventually("the client has reached the new server", || {
         probe(node).is_ok() && node.incarnation() != before
     });
@@ -73,17 +79,35 @@ fn assert_holder_stops(scheme: &str, old: String, new: String) {
 }
 
 #[test]
-fn redis_holder_stops_after_a_proxy_has_switched() {
+fn client_uses_neither_redis_until_the_old_one_is_a_replica() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
-    assert_holder_stops("redis", old.address(), new.address());
+    assert_client_follows_only_later("redis", old.address(), new.address(), || {
+        old.command(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
+    });
     assert!(new.lock_keys().unwrap().is_empty());
 }
 
 #[test]
 #[ignore = "second tier: waits for a lock to expire"]
-fn memcached_holder_stops_after_a_proxy_has_switched() {
+fn client_uses_neither_memcached_until_the_old_one_stops() {
     let [old, new] = [(); 2].map(|()| MemcachedServer::start().unwrap());
-    assert_holder_stops("memcached", old.address(), new.address());
+    assert_client_follows_only_later("memcached", old.address(), new.address(), || drop(old));
+}
+
+#[test]
+fn client_returns_to_the_old_server_when_the_proxy_does() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let proxy = Proxy::before(old.address());
+    let (locks, _guard) = holder(proxy.client("redis"));
+    let node = &locks.nodes()[0];
+    let before = node.incarnation();
+
+    proxy.switch_to(new.address());
+    eventually("the switch is noticed", || probe(node).is_err());
+
+    proxy.switch_to(old.address());
+    let _other = block_on(locks.lock("other").wait_at_most(5 * SHORT_TTL).acquire()).unwrap();
+    assert_eq!(node.incarnation(), before);
 }
 
 #[test]
