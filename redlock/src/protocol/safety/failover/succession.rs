@@ -110,6 +110,8 @@ impl<A: Clone + PartialEq> Succession<A> {
     ///
     /// So must more than half of the listed ones, unless no predecessor can be running. Sentinels
     /// list a former master as a replica, so none is running if every replica follows this master.
+    /// But sentinels that are reset during a partition forget that master, and the sentinels on its
+    /// side. So they must also still count the listed ones.
     pub(crate) fn may_get_marker(&self, protections: &Protections) -> bool {
         let Some(master) = &self.master else { return false };
         let named_at = self.census.named_by(&master.addresses, self.sentinels() / 2 + 1);
@@ -118,7 +120,9 @@ impl<A: Clone + PartialEq> Succession<A> {
         let named_at = self.census.named_by_listed(&master.addresses, self.census.listed / 2 + 1);
         let is_named_by_list = named_at >= Some(master.chosen_at);
 
-        (is_named_by_group && (is_named_by_list || master.leads_all_servers)) || !protections.no_successor()
+        let has_no_predecessor = master.leads_all_servers && self.census.counts_all_listed(master.chosen_at);
+
+        (is_named_by_group && (is_named_by_list || has_no_predecessor)) || !protections.no_successor()
     }
 
     /// The number of all sentinels.

@@ -124,6 +124,13 @@ impl<A: PartialEq> Census<A> {
         latest_overlap(listed.map(|witness| (witness.known_since, witness.asked_at)), count)
     }
 
+    /// Whether the reported number covers the whole list, and the other sentinels that were asked
+    /// from `since` on.
+    pub(super) fn counts_all_listed(&self, since: Instant) -> bool {
+        let others = self.witnesses.iter().filter(|witness| !witness.is_listed && witness.asked_at >= since);
+        self.listed.saturating_add(others.count()) <= self.reported
+    }
+
     /// Whether a sentinel outside the client's own list has replied.
     pub(super) fn has_unlisted(&self) -> bool {
         self.witnesses.iter().any(|witness| !witness.is_listed)
