@@ -374,7 +374,7 @@ async fn examine_default_user(
     permissions: &CheckResult,
 ) -> DefaultUserReadings {
     let affects_access = default_user_affects_access(state, config);
-    let affects_replay = aof::replays_as_default_user(&server.compatible);
+    let affects_replay = aof::replays_as_default_user(&server.version, server.is_valkey);
     if !affects_access && !affects_replay {
         return DefaultUserReadings::default();
     }

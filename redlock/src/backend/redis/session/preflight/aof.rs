@@ -14,8 +14,9 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
         // count remains after the permissions are fixed.
         None => dropped_commands(&readings.info).is_some_and(|count| count > 0),
     };
+    let is_valkey = field(&readings.info, "valkey_version").is_some();
     let replay_needs_permissions =
-        field(&readings.info, "redis_version").is_some_and(replays_as_default_user);
+        version(&readings.info).is_some_and(|version| replays_as_default_user(version, is_valkey));
 
     let access = match readings.settings.get("appendfsync") {
         Ok(_) => SettingsAccess::Readable,
@@ -105,10 +106,11 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<Finding> {
     Some(Code::AofDistrusted.note(what))
 }
 
-/// Whether this `redis_version` applies the default user's permissions when it replays its AOF.
-/// That is true of Redis 7.0 to 8.4, and of Valkey, which reports 7.2.
-pub(super) fn replays_as_default_user(version: &str) -> bool {
-    is_at_least(version, (7, 0)) && !is_at_least(version, (8, 6))
+/// Whether this version applies the default user's permissions when it replays its AOF. That is
+/// true of Redis 7.0 to 8.4, and of Valkey before 9.2.
+pub(super) fn replays_as_default_user(version: &str, is_valkey: bool) -> bool {
+    let first_fixed = if is_valkey { (9, 2) } else { (8, 6) };
+    is_at_least(version, (7, 0)) && !is_at_least(version, first_fixed)
 }
 
 /// Whether a user with these ACL rules may run the commands in the AOF. `None` if the rules allow
@@ -126,8 +128,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replay_needs_permissions_from_7_0_to_8_4() {
-        assert_eq!(["7.0.0", "7.2.4", "8.0.3", "8.4.2"].map(replays_as_default_user), [true; 4]);
-        assert_eq!(["6.2.20", "8.6.0", "8.10.0", "10.0.0"].map(replays_as_default_user), [false; 4]);
+    fn replay_needs_permissions_only_in_some_versions() {
+        let on_redis = |version| replays_as_default_user(version, false);
+        assert_eq!(["7.0.0", "7.2.4", "8.0.3", "8.4.2"].map(on_redis), [true; 4]);
+        assert_eq!(["6.2.20", "8.6.0", "8.10.0", "10.0.0"].map(on_redis), [false; 4]);
+
+        let on_valkey = |version| replays_as_default_user(version, true);
+        assert_eq!(["7.2.5", "9.1.5", "9.2.0"].map(on_valkey), [true, true, false]);
     }
 }
