@@ -6,7 +6,7 @@ use redlock::testing::servers::{RedisFleet, RedisSentinels, RedisServer};
 use redlock_testkit::markdown;
 use redlock_testkit::support::steady_sentinels;
 
-use crate::refusals::REFUSED_VARIABLES;
+use crate::refusals::variables::REFUSED_VARIABLES;
 use crate::support::{
     Process, Sandbox, assert_no_password, client, eventually, file_url, finish, fleet, listed, on, redlock,
 };

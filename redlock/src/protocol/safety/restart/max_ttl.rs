@@ -49,6 +49,11 @@ impl MaxTtlSource {
         }
     }
 
+    /// Whether the client's own configuration has the value.
+    pub(crate) fn is_stated(self) -> bool {
+        self == Self::Client
+    }
+
     /// Whether the client has asked for the value of the markers, and so should wait for one.
     pub(crate) fn needs_marker(self) -> bool {
         matches!(self, Self::Nodes | Self::NodesIfLonger)
@@ -60,7 +65,7 @@ impl MaxTtlSource {
     /// then starts a quarantine of the default length, so a holder must not rely on more than that.
     /// For example, only 30 s of a 60 s TTL are reliable.
     pub(crate) fn reliable_part(self, ttl: Ttl) -> Ttl {
-        if self == Self::Client { ttl } else { ttl.min(DEFAULT_MAX_TTL) }
+        if self.is_stated() { ttl } else { ttl.min(DEFAULT_MAX_TTL) }
     }
 }
 
