@@ -94,6 +94,7 @@ pub(crate) mod dispatch;
 pub(crate) mod fleet;
 pub(crate) mod hold;
 pub(crate) mod node_set;
+pub(crate) mod open_steps;
 pub(crate) mod period;
 pub(crate) mod query;
 pub(crate) mod revoke;

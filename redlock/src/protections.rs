@@ -161,6 +161,12 @@ protections! {
     step_delay,
     /// An admitted step defers the cancellation of its work until its stated end.
     step_finishes,
+    /// A step also defers the cancellation by each `run` or election around it.
+    inner_step,
+    /// In the second half of a shutdown, a step starts only if its stated time fits.
+    step_fits,
+    /// During a shutdown, a running step may take further locks.
+    step_acquires,
     /// During a long step, every extension keeps the keys until the step's end.
     long_step_keys,
     /// A long step does not extend the validity beyond the longest TTL.
@@ -234,6 +240,8 @@ protections! {
     period_repair,
     /// A start that has failed or was cancelled takes its period record back.
     period_rollback,
+    /// A period counts from the end of the last one only if that has just passed.
+    period_slack,
     /// A vote counts only under a marker that the client has probed and judged.
     judged_votes,
     /// A client whose list mixes two fleets gives up its locks, also if a late node shows that.

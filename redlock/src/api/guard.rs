@@ -319,7 +319,11 @@ impl Held {
     /// repeat this call in time.
     pub async fn mark_succeeded(&self) -> Result<(), PeriodError> {
         // Leave the caller time to handle the error before the lock is lost.
-        let patience = self.remaining() / 2;
+        self.record_success(self.remaining() / 2).await
+    }
+
+    /// As [`mark_succeeded`](Held::mark_succeeded). Repeats a failed write for up to `patience`.
+    pub(super) async fn record_success(&self, patience: Duration) -> Result<(), PeriodError> {
         period::mark_succeeded(self.starts.as_deref().unwrap_or_default(), patience).await
     }
 }
@@ -670,7 +674,7 @@ impl LockGuard {
         })
     }
 
-    /// Records that the leader's work has ended, and whether it has failed.
+    /// Records that the work of a leader or a periodic job has ended, and whether it has failed.
     pub(crate) fn end_work(&self, has_failed: bool) {
         self.record_ending(Event::EndWork { has_failed });
     }

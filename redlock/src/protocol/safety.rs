@@ -44,11 +44,14 @@
 //! | **step** | | | |
 //! | A step starts only if the validity outlasts its stated time | `step::may_start` | `step_validity` | `scenarios::cut_off_between_steps` |
 //! | An abandoned step keeps the lock for its stated time | `step::release_time`, `ending::may_release` | `step_delay` | `scenarios::late_write` |
-//! | A long step starts only after a quorum keeps its keys for its stated time, and each extension asks for the rest | `LeaseMachine::begin_long_step`, `step::ttl_until` | `long_step_keys` | `scenarios::cut_off_in_long_step` |
+//! | A long step starts only after a quorum keeps its keys for its stated time, and each extension asks for the rest | `LeaseMachine::begin_long_step`, `LeaseMachine::request_cover`, `step::ttl_until` | `long_step_keys` | `scenarios::cut_off_in_long_step` |
+//! | Keys that a refused long step has prolonged are released only when they would have expired without it | `LeaseMachine::surplus_release_at` | | `keys_of_a_step_that_never_began_are_released_when_they_would_have_expired` |
 //! | The validity of a long step stays within `maxExpiration` | `LeaseMachine::round_times` | `long_step_validity` | `scenarios::amnesia_in_long_step` |
 //! | **stop** | | | |
 //! | Work outside of a step is cancelled a margin before the validity ends | `WorkState::out_of_time_at` | `cancel_at_margin` | `scenarios::write_in_flight` |
 //! | An admitted step defers the cancellation, and the grace | `WorkState::steps_defer_until` | `step_finishes` | `scenarios::deploy_during_step` |
+//! | A step also defers the cancellation by each `run` around it, and none starts once that is due | `InnerSteps::defer_until`, `LeaseMachine::begin_inner_step` | `inner_step` | `scenarios::deploy_during_inner_step` |
+//! | In the second half of a shutdown, a step starts only if its stated time fits | `Draining::refuses_from` | `step_fits` | `scenarios::step_at_the_end_of_a_shutdown` |
 //! | A hold that ends within the stop margin keeps its keys for the remaining validity | `LeaseMachine::end_work` | `margin_delay` | `scenarios::release_within_margin` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
@@ -120,6 +123,7 @@
 //! | Every read shares a node with every earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority`, `scenarios::record_on_slowest` |
 //! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone`, `scenarios::period_forgotten` |
 //! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter`, `scenarios::record_on_minority` |
+//! | A period counts from the end of the last one only if that has just passed | `Reading::without_gap` | `period_slack` | `scenarios::schedule_after_a_pause` |
 //! | No period starts on nodes that all lose their records in one restart or reboot | `period::total_loss` | | `records_are_lost_only_if_one_event_erases_every_copy` |
 //! | A holder gives back only its own period | `period::cancellation`, `period::is_outranked` | | `cancellation_ends_only_its_own_start` |
 //! | A late success never replaces the record of a later holder | `Reading::start`, `period::confirms_success` | | `success_is_confirmed_by_its_own_record_or_a_later_one` |
@@ -143,9 +147,10 @@
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs`, `engine/hold/pending_release.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
-//! | `api/cancel.rs`, `api/election/runner.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
+//! | `api/cancel.rs`, `api/repeat.rs`, `api/election/runner.rs`, `api/lock/schedule.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
-//! | `api/step.rs`, `api/stop.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token | | |
+//! | `api/step.rs`, `api/stop.rs`, `api/scope.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token. Each `run` around it knows of it | | |
+//! | `engine/core/shutdown.rs`, `engine/open_steps.rs`, `api/lock/second_chance.rs` | During a shutdown, only a running step takes further locks | `step_acquires` | `scenarios::transfer_during_deploy` |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use super::Election;
 use super::eligibility::Candidacy;
+use crate::api::repeat::end_with_jitter;
 use crate::api::supervision::WorkState;
-use crate::env::Env;
 use crate::{Held, Instant};
 
 /// The usual pause. It also lets a temporary problem pass.
 pub(super) const CAMPAIGN_PAUSE: Duration = Duration::from_millis(50);
-/// The pause after a stall, after keys have expired, and after the work's first error. It is long
-/// enough that even candidates that only poll get a turn.
-pub(super) const LONG_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after a stall, and after keys have expired. It is long enough that even candidates that
+/// only poll get a turn.
+const LONG_PAUSE: Duration = Duration::from_millis(500);
 /// If a term was released this long ago, the others have had their turn.
 const TURN_IS_OVER: Duration = Duration::from_secs(1);
 
@@ -87,15 +87,4 @@ async fn pause_when_free(held: &Held, ended_at: Instant) -> Duration {
     }
 
     if held.work(WorkState::has_stalled) { LONG_PAUSE } else { CAMPAIGN_PAUSE }
-}
-
-/// The end of a pause that begins now, and lasts for a random time between `min` and twice `min`.
-fn end_with_jitter(env: &dyn Env, min: Duration) -> Instant {
-    let now = env.now();
-    if min.is_zero() {
-        return now;
-    }
-
-    let spread = u64::try_from(min.as_nanos()).unwrap_or(u64::MAX);
-    now.saturating_add(min + Duration::from_nanos(env.jitter() % spread))
 }

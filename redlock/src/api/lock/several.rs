@@ -7,6 +7,7 @@ use futures::future::{BoxFuture, join_all};
 use super::Lock;
 use super::ordered::Ordered;
 use super::request::Siblings;
+use super::second_chance::second_chance;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::acquire::pipeline::acquire_pipelined;
@@ -113,8 +114,7 @@ impl Lock {
     ///   before it are released in the background. If contention for one lock has used up the wait
     ///   limit, [`AcquireError::Busy`] names that lock.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
-        let locks: Vec<Self> = locks.into_iter().collect();
-        Ok(into_collection::<S, _>(acquire_each(&locks).await?))
+        Ok(into_collection::<S, _>(acquire_each(locks.into_iter().collect()).await?))
     }
 }
 
@@ -171,21 +171,34 @@ fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
 
 fn acquire_all(locks: Vec<Lock>) -> BoxFuture<'static, Result<Vec<LockGuard>, AcquireError>> {
     Box::pin(async move {
-        let locks = merge_duplicates(locks)?;
-        let ordered: Vec<&Lock> = in_order(&locks)?.into_iter().map(|(_, lock)| lock).collect();
-        acquire_in_order(&ordered, None).await
+        let mut locks = merge_duplicates(locks)?;
+        loop {
+            let Some(first) = locks.first() else { return Ok(Vec::new()) };
+            let started = first.now()?;
+
+            let ordered: Vec<&Lock> = in_order(&locks)?.into_iter().map(|(_, lock)| lock).collect();
+            match acquire_in_order(&ordered, None).await {
+                Err(error) => second_chance(&mut locks, error, started).await?,
+                guards => return guards,
+            }
+        }
     })
 }
 
-fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireError>> {
+fn acquire_each(mut locks: Vec<Lock>) -> BoxFuture<'static, Result<Vec<LockGuard>, AcquireError>> {
     Box::pin(async move {
-        let (indices, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
-        let Some(first) = locks.first() else { return Ok(Vec::new()) };
+        let (indices, guards) = loop {
+            let (indices, ordered): (Vec<usize>, Vec<&Lock>) = in_order(&locks)?.into_iter().unzip();
+            let Some(first) = locks.first() else { return Ok(Vec::new()) };
 
-        let started = first.now()?;
-        let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
-        let deadline = limit.map(|limit| started.saturating_add(limit));
-        let guards = acquire_in_order(&ordered, Some((started, deadline))).await?;
+            let started = first.now()?;
+            let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
+            let deadline = limit.map(|limit| started.saturating_add(limit));
+            match acquire_in_order(&ordered, Some((started, deadline))).await {
+                Ok(guards) => break (indices, guards),
+                Err(error) => second_chance(&mut locks, error, started).await?,
+            }
+        };
 
         // Return to the order of the arguments.
         let mut each: Vec<Option<LockGuard>> = locks.iter().map(|_| None).collect();

@@ -38,7 +38,7 @@ fn grant_is_lost_if_all_leases_were_given_up_before_it_had_a_guard() {
 
     let fleet = Fleet::new(3);
     let guard = fleet.acquire();
-    let open = fleet.locks.client.open_leases.register(&guard.holds[0].lease).unwrap();
+    let open = fleet.locks.client.open_leases.register(&guard.holds[0].lease, None).unwrap();
     let restart_guard = fleet.monitor().restart_guard;
     restart_guard.void_acquisitions(&mut restart_guard.state(), LostReason::OtherFleet);
 

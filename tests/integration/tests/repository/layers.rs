@@ -37,7 +37,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// The layers of the engine, from the bottom. A module may use only lower layers.
 const ENGINE: &[&[&str]] = &[
-    &["deadline", "settings"],
+    &["deadline", "open_steps", "settings"],
     &["dispatch"],
     &["fleet"],
     &["hold"],

@@ -116,6 +116,10 @@ impl Lease {
         let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {
             Conclusion::Held { valid_until, .. } => {
+                if let Some(until) = extension.covers {
+                    self.handle(Event::Covered(until));
+                }
+
                 let took = self.now().saturating_since(started);
                 self.record_success(kind == RequestKind::Renewal && took > self.node_timeout);
                 Ok(valid_until)
@@ -147,7 +151,7 @@ impl Lease {
         kind: RequestKind,
         started: Instant,
     ) {
-        let Extension { round, ttl, deadline, restore, raise_to, shortfall } = extension;
+        let Extension { round, ttl, deadline, restore, raise_to, shortfall, .. } = extension;
         // Nodes keep the fencing counter for the TTL plus the retention. If this extension is
         // shorter than a full TTL, add the difference to the retention.
         let retention = self.retention.saturating_add(shortfall);

@@ -18,7 +18,7 @@ impl LeaseMachine {
 
         // After a handoff from a holder with a longer TTL, the validity can exceed the current TTL.
         let after_validity = self.session.valid_until().saturating_add(self.extra_time());
-        after_ttl.max(after_validity).max(self.covered_until.unwrap_or_default())
+        after_ttl.max(after_validity).max(self.cover.needed())
     }
 
     /// If a hold has ended and its keys were left on the nodes, the time by which they are
@@ -67,10 +67,9 @@ impl LeaseMachine {
 
         // A long step asks for two allowances more than it needs, and the same slow clock adds a
         // third.
-        let after_long_step = self.covered_until.map_or(expiry, |until| {
-            let allowance = drift.share(until.saturating_since(self.held_since));
-            until.saturating_add(allowance.saturating_mul(3))
-        });
+        let covered_until = self.cover.needed();
+        let allowance = drift.share(covered_until.saturating_since(self.held_since));
+        let after_long_step = covered_until.saturating_add(allowance.saturating_mul(3));
         expiry.max(after_long_step).saturating_add(self.terms.node_timeout)
     }
 }

@@ -2,15 +2,18 @@
 //! clocks.
 
 mod holds;
+mod inner_steps;
 mod leftovers;
 mod long_steps;
 mod rivals;
+mod shutdown;
 mod stopping;
 
 use super::*;
 use crate::protections::Protections;
 use crate::protocol::safety::session::{KeyEffect, RoundId, VoteEvent};
-use crate::protocol::{DriftFactor, Quorum, Vote};
+use crate::protocol::safety::stop::{Check, Cutoff, Report};
+use crate::protocol::{DriftFactor, Quorum, StepError, Vote};
 
 const SECOND: Duration = Duration::from_secs(1);
 const PLAIN: Terms = Terms {
@@ -27,6 +30,12 @@ const PLAIN: Terms = Terms {
     is_shared: false,
     is_fenced: true,
 };
+
+/// The TTL less its drift allowance.
+const VALID: u64 = 9_898;
+/// The start of the stop margin.
+const MARGIN: u64 = VALID - 2_500;
+const EXPIRED: Cutoff = Cutoff::Fault(LostReason::Expired);
 
 fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
@@ -68,7 +77,40 @@ fn renew(lease: &mut LeaseMachine, millis: u64) -> Extension {
     for event in [Event::Vote(grant_of(round, 0, None)), Event::Conclude { round, may_acquire: true }] {
         let _ = lease.handle(event, at(millis));
     }
+    if let Some(until) = extension.covers {
+        let _ = lease.handle(Event::Covered(until), at(millis));
+    }
     extension
+}
+
+/// A step of this many milliseconds.
+const fn request_for(millis: u64) -> StepRequest {
+    StepRequest { longest: Duration::from_millis(millis), has_token: true, is_nested: false, may_wait: false }
+}
+
+/// A delivered lease whose holder has reported this at time 0.
+fn with(reports: &[Report]) -> LeaseMachine {
+    let mut lease = delivered(PLAIN);
+    reports.iter().for_each(|&report| lease.report(0, report, at(0)));
+    lease
+}
+
+fn step(lease: &mut LeaseMachine, from: u64, until: u64) -> Result<(), StepError> {
+    lease.begin_step(0, request_for(until - from), at(until), at(from))
+}
+
+fn supervise(lease: &LeaseMachine, millis: u64) -> Check<Cutoff> {
+    let Outcome::Supervised(check) = lease.clone().handle(Event::Supervise, at(millis)).outcome else {
+        panic!("the machine has not decided");
+    };
+    check
+}
+
+/// Asserts that the work is cancelled at exactly this time, and that a timer is set for it.
+#[track_caller]
+fn assert_cancelled_at(lease: &LeaseMachine, millis: u64, cutoff: Cutoff) {
+    assert_eq!(supervise(lease, millis - 1), Check::RepeatAt(at(millis)));
+    assert_eq!(supervise(lease, millis), Check::Done(cutoff));
 }
 
 /// A delivered lease after these events at time 0.

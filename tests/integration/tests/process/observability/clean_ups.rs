@@ -90,7 +90,7 @@ fn clean_up(event: Event, settings: fn(Election) -> Election) -> Result<(), Stri
 
 #[test]
 fn clean_up_outlasts_the_grace() {
-    let advice = clean_up(SHUTDOWN, |election| election).unwrap_err();
+    let advice = clean_up(SHUTDOWN, |election| election.grace(SECOND)).unwrap_err();
     assert!(advice.contains("set grace to 1.5 times the clean-up"), "{advice}");
 
     clean_up(SHUTDOWN, |election| election.grace(CLEAN_UP * 3 / 2)).unwrap();
@@ -109,11 +109,13 @@ fn clean_up_outlasts_the_margin() {
 
 #[test]
 fn clean_up_outlasts_the_shutdown() {
-    let settings = |election: Election| election.ttl(SECOND).grace(MINUTE);
-    let advice = clean_up(Event::Shutdown { timeout: SECOND }, settings).unwrap_err();
-    assert_eq!(advice, "give shutdown a timeout that is longer than the clean-up takes");
+    let defaults: fn(Election) -> Election = |election| election;
+    for settings in [defaults, |election| election.ttl(SECOND).grace(MINUTE)] {
+        let advice = clean_up(Event::Shutdown { timeout: SECOND }, settings).unwrap_err();
+        assert_eq!(advice, "give shutdown twice as long as the clean-up takes");
 
-    clean_up(Event::Shutdown { timeout: CLEAN_UP + SECOND }, settings).unwrap();
+        clean_up(Event::Shutdown { timeout: 2 * CLEAN_UP }, settings).unwrap();
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod conflicts;
 mod elections;
 mod failovers;
 mod holds;
+mod jobs;
 mod restarts;
 mod settings;
 mod warnings;
@@ -104,6 +105,13 @@ scenarios! {
         keys_are_gone_at_release,
         a_release_is_not_confirmed,
         a_shutdown_runs_out_of_time,
+    }
+    jobs {
+        job_fails,
+        job_is_stopped_by_a_shutdown,
+        job_cannot_reach_its_nodes,
+        success_is_not_recorded,
+        period_is_shortened,
     }
     restarts {
         a_node_goes_and_comes_back,

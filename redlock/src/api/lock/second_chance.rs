@@ -1,0 +1,115 @@
+//! Prepares another attempt for a call that was refused only because of its timing: it came slightly
+//! before its job was due, or it is part of a running step and met a shutdown.
+//!
+//! Deciding this after the refusal costs other calls nothing.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use super::Lock;
+use crate::api::error::AcquireError;
+use crate::api::scope;
+use crate::engine::deadline::before;
+use crate::engine::period::Period;
+use crate::id::Instant;
+use crate::protocol::safety::period::patience;
+use crate::telemetry::Purpose;
+
+/// Makes up for the rounding of timers, so that a job is due when its caller wakes up.
+pub(super) const TICK: Duration = Duration::from_millis(1);
+
+/// Changes the locks of a call for its next attempt, or returns the `error` of the attempt that has
+/// `started` at this time.
+pub(super) fn second_chance(
+    locks: &mut [Lock],
+    error: AcquireError,
+    started: Instant,
+) -> BoxFuture<'_, Result<(), AcquireError>> {
+    Box::pin(async move {
+        let may_repeat = match &error {
+            AcquireError::ShutDown => continue_in_step(locks),
+            AcquireError::NotDue(period) => wait_until_due(locks, period, started).await,
+            _ => false,
+        };
+        if !may_repeat {
+            return Err(error);
+        }
+
+        for lock in locks {
+            *lock = lock.clone().with_rest_of_wait(lock.since(started));
+        }
+        Ok(())
+    })
+}
+
+/// Lets the call acquire during a shutdown, if its caller is in a running step. A new leadership is
+/// no part of a step.
+fn continue_in_step(locks: &mut [Lock]) -> bool {
+    if locks.iter().any(|lock| lock.step_end.is_some() || lock.purpose == Purpose::Campaign) {
+        return false;
+    }
+
+    let under_run = scope::step_end();
+    let clients = locks.iter().flat_map(Lock::clients);
+    let step_end = clients.filter_map(|client| client.step_may_acquire_until(under_run)).min();
+
+    for lock in locks {
+        *lock = lock.clone().with(|lock| lock.step_end = step_end);
+    }
+    step_end.is_some()
+}
+
+/// Waits for the end of this period, unless the caller is too early for that.
+async fn wait_until_due(locks: &mut [Lock], period: &Period, started: Instant) -> bool {
+    let is_the_job = |lock: &&Lock| lock.once_per.is_some() && lock.name.as_ref() == Ok(&period.name);
+    let Some(job) = locks.iter().find(is_the_job) else { return false };
+    let Ok(now) = job.now() else { return false };
+
+    // The nodes' clocks differ from ours, so a call may have to wait twice. Its patience covers both.
+    let wait_limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
+    let wait_left = wait_limit.map(|limit| super::remaining_wait(limit, now.saturating_since(started)));
+    let patience = patience(job.once_per.unwrap_or_default(), wait_left);
+    let due_by = job.due_by.unwrap_or(now.saturating_add(patience));
+
+    let due = now.saturating_add(period.remaining);
+    if due > due_by {
+        return false;
+    }
+    job.sleep_until(due.saturating_add(TICK)).await;
+
+    for lock in locks {
+        *lock = lock.clone().with(|lock| lock.due_by = Some(due_by));
+    }
+    true
+}
+
+impl Lock {
+    /// As [`second_chance`], for a call with one lock.
+    pub(super) fn second_chance(
+        &mut self,
+        error: AcquireError,
+        started: Instant,
+    ) -> BoxFuture<'_, Result<(), AcquireError>> {
+        second_chance(std::slice::from_mut(self), error, started)
+    }
+
+    /// Sleeps until this time, or until the caller may not acquire any more.
+    pub(super) async fn sleep_until(&self, time: Instant) {
+        let Some(client) = &self.client else { return };
+        before(&*client.driver.env, Some(time), client.access(self.step_end).ended()).await;
+    }
+
+    /// Takes an earlier wait off the limit. If too little is left for a round, the call makes a single
+    /// try instead, so that it does not report a free lock as unavailable.
+    fn with_rest_of_wait(self, waited: Duration) -> Self {
+        let Ok((client, _, ttl)) = self.validate() else { return self };
+        let node_timeout = client.settings.node_timeout(ttl);
+
+        let lock = self.having_waited(waited);
+        if lock.wait_limit.is_some_and(|left| left < node_timeout) {
+            return lock.wait_at_most(Duration::ZERO);
+        }
+        lock
+    }
+}

@@ -1,0 +1,144 @@
+//! How a shutdown divides its timeout. Times are milliseconds.
+
+use super::*;
+use crate::protocol::StopReason;
+use crate::protocol::safety::stop::{Drain, Grace, StepDown};
+
+const STEP_DOWN: [Report; 2] = [Report::Grace(Grace::Default), Report::StepDown(StepDown::ShutDown)];
+
+/// A shutdown that begins at 0.
+fn drain(timeout: u64) -> Report {
+    Report::Drain(Drain::new(at(0), Duration::from_millis(timeout)))
+}
+
+fn told(is_own_future: bool) -> Report {
+    Report::Told { reason: StopReason::ShutDown, is_own_future }
+}
+
+fn leader(reports: &[Report]) -> LeaseMachine {
+    // Only the first grace counts, so the default comes last.
+    with(&[&[Report::Leads], reports, &STEP_DOWN].concat())
+}
+
+#[test]
+fn any_step_starts_in_the_first_half() {
+    assert_eq!(step(&mut with(&[drain(4_000)]), 1_999, 6_000), Ok(()));
+    assert_eq!(step(&mut with(&[drain(4_000)]), 2_000, 6_000), Err(StepError::StopRequested));
+}
+
+#[test]
+fn step_in_the_second_half_must_end_before_the_deadline() {
+    assert_eq!(step(&mut with(&[drain(4_000)]), 3_000, 3_999), Ok(()));
+    assert_eq!(step(&mut with(&[drain(4_000)]), 3_000, 4_000), Err(StepError::StopRequested));
+}
+
+#[test]
+fn long_step_waits_no_longer_than_it_could_begin() {
+    let lease = with(&[drain(4_000)]);
+    assert_eq!(lease.check_wait(0, request_for(60_000), at(0)), Check::RepeatAt(at(2_000)));
+}
+
+#[test]
+fn part_of_a_running_step_only_has_to_begin_before_the_deadline() {
+    let nested = StepRequest { is_nested: true, ..request_for(1_000) };
+    let begin = |millis| with(&[drain(4_000)]).begin_step(0, nested, at(millis + 1_000), at(millis));
+
+    assert_eq!([3_999, 4_000].map(begin), [Ok(()), Err(StepError::StopRequested)]);
+}
+
+#[test]
+fn lock_that_a_step_has_taken_admits_steps_until_that_step_is_overdue() {
+    let mut lease = with(&[drain(4_000)]);
+    assert!(!lease.work(0).draining().is_for_outer_step());
+
+    lease.report(0, Report::TakenByStep(at(3_000)), at(0));
+    assert!(lease.work(0).draining().is_for_outer_step());
+    assert_eq!(step(&mut lease, 2_999, 6_000), Ok(()));
+    assert_eq!(step(&mut lease, 3_000, 6_000), Err(StepError::StopRequested));
+}
+
+#[test]
+fn work_is_asked_to_stop_when_the_margin_is_left_but_not_in_the_first_half() {
+    for (timeout, asked_at) in [(7_000, 4_500), (4_000, 2_000)] {
+        let lease = with(&[drain(timeout)]);
+        assert_eq!(lease.stop_request(0, at(asked_at - 1)), Check::RepeatAt(at(asked_at)));
+        assert_eq!(lease.stop_request(0, at(asked_at)), Check::Done(StopReason::ShutDown));
+    }
+}
+
+#[test]
+fn deadline_cancels_no_work() {
+    assert_cancelled_at(&with(&[drain(1_000)]), MARGIN, EXPIRED);
+}
+
+#[test]
+fn shutdown_that_ends_first_counts() {
+    for drains in [[drain(4_000), drain(8_000)], [drain(8_000), drain(4_000)]] {
+        assert_eq!(with(&drains).stop_request(0, at(0)), Check::RepeatAt(at(2_000)));
+    }
+}
+
+#[test]
+fn leader_that_has_noticed_cleans_up_until_a_second_before_the_deadline() {
+    let cutoff = Cutoff::Grace(SECOND);
+    assert_cancelled_at(&leader(&[drain(6_000), told(true), told(false)]), 5_000, cutoff);
+    assert_cancelled_at(&leader(&[drain(500), told(true)]), 1_000, cutoff);
+}
+
+#[test]
+fn other_leaders_get_only_their_grace() {
+    let chosen = Report::Grace(Grace::Chosen(SECOND));
+    let at_risk = Report::Told { reason: StopReason::AtRisk, is_own_future: true };
+    for reports in
+        [&[][..], &[told(false)], &[at_risk], &[told(true), chosen], &[told(true), Report::LeftToTokens]]
+    {
+        let lease = leader(&[&[drain(6_000)], reports].concat());
+        assert_eq!(lease.grace_end(at(0)).map(|(_, end)| end), Some(at(1_000)), "{reports:?}");
+    }
+}
+
+#[test]
+fn stalled_leader_gets_no_time_for_a_clean_up() {
+    let lease = leader(&[drain(6_000), told(true), Report::ExpectHeartbeats(2 * SECOND)]);
+    assert_cancelled_at(&lease, 2_000, Cutoff::Fault(LostReason::Stalled));
+}
+
+#[test]
+fn holder_that_was_stopped_counts_once() {
+    let mut refused = with(&[drain(4_000)]);
+    assert!(step(&mut refused, 3_000, 4_000).is_err());
+
+    for mut lease in [refused, with(&[drain(4_000), told(false)])] {
+        assert!(!lease.take_interruption(1));
+        assert!(lease.take_interruption(0));
+
+        lease.report(0, told(true), at(3_000));
+        assert!(!lease.take_interruption(0));
+    }
+}
+
+#[test]
+fn step_that_is_refused_for_another_reason_is_no_interruption() {
+    let mut lease = with(&[drain(4_000)]);
+    let without_token = StepRequest { has_token: false, ..request_for(1) };
+    assert_eq!(lease.begin_step(0, without_token, at(1), at(0)), Err(StepError::StopRequested));
+
+    let _ = lease.handle(Event::Lose(LostReason::Missing), at(0));
+    assert_eq!(step(&mut lease, 3_000, 4_000), Err(StepError::Lost(LostReason::Missing)));
+    assert!(!lease.take_interruption(0));
+}
+
+#[test]
+fn leader_counts_only_if_a_shutdown_cancels_its_clean_up() {
+    let clean_up = Report::CleanUp(SECOND);
+    let cases =
+        [(&[drain(6_000), clean_up, told(true)][..], true), (&[drain(6_000)], false), (&[clean_up], false)];
+    for (reports, counts) in cases {
+        let mut lease = leader(reports);
+        assert!(step(&mut lease, 4_000, 7_000).is_err());
+        assert!(!lease.take_interruption(0));
+
+        let _ = lease.handle(Event::Supervise, at(5_000));
+        assert_eq!(lease.take_interruption(0), counts, "{reports:?}");
+    }
+}

@@ -1,0 +1,114 @@
+//! Divides the timeout of a shutdown, so that as much work as possible finishes, and no step is in
+//! flight at the end.
+//!
+//! ```text
+//! shutdown                  halfway                                 deadline
+//! ----+------------------------+---------------------------+------------+--->
+//!     |   work is left alone   | a step must end in time   |   margin   |
+//! ```
+//!
+//! Stated times are worst cases, so refusing steps from the start would interrupt work that needs
+//! only a moment. A step that begins before the halfway point ends in time unless it really takes
+//! more than half of the timeout.
+
+use std::time::Duration;
+
+use crate::id::Instant;
+
+/// The part of the timeout that a leader's clean-up must leave for the release.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
+
+/// The time that a shutdown gives to running work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Drain {
+    halfway: Instant,
+    pub(crate) deadline: Instant,
+}
+
+impl Drain {
+    pub(crate) fn new(now: Instant, timeout: Duration) -> Self {
+        Self { halfway: now.saturating_add(timeout / 2), deadline: now.saturating_add(timeout) }
+    }
+
+    /// Of two shutdowns, the one that returns first stops the renewals.
+    pub(crate) fn and(self, other: Option<Self>) -> Self {
+        other.filter(|other| other.deadline <= self.deadline).unwrap_or(self)
+    }
+
+    /// The time from which it is too late to begin something that takes this long.
+    pub(super) fn too_late_for(self, time: Duration) -> Instant {
+        self.deadline.saturating_sub(time).max(self.halfway)
+    }
+
+    /// The end of a leader's clean-up.
+    pub(super) fn clean_up_end(self) -> Instant {
+        self.too_late_for(RELEASE_TIME)
+    }
+}
+
+/// Whether a shutdown has stopped the work of a hold early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Interruption {
+    None,
+    New,
+    /// The report of the shutdown includes it.
+    Counted,
+}
+
+/// The effect of a shutdown on the work of one hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Draining {
+    drain: Option<Drain>,
+    /// If a step has taken this lock during the shutdown, the stated end of that step.
+    outer_step_end: Option<Instant>,
+    interruption: Interruption,
+}
+
+impl Draining {
+    pub(super) const NOT_YET: Self =
+        Self { drain: None, outer_step_end: None, interruption: Interruption::None };
+
+    pub(super) fn begin(&mut self, drain: Drain) {
+        self.drain = Some(drain.and(self.drain));
+    }
+
+    pub(super) fn record_outer_step(&mut self, stated_end: Instant) {
+        self.outer_step_end = Some(stated_end);
+    }
+
+    pub(super) fn drain(&self) -> Option<Drain> {
+        self.drain
+    }
+
+    /// Whether only a running step was allowed to take this lock.
+    pub(crate) fn is_for_outer_step(&self) -> bool {
+        self.outer_step_end.is_some()
+    }
+
+    /// The time from which a step is refused. One that is part of a running step only has to begin
+    /// before the deadline, because a refusal would leave that step half done.
+    pub(crate) fn refuses_from(&self, longest: Duration, is_nested: bool, now: Instant) -> Instant {
+        let is_nested = is_nested || self.outer_step_end.is_some_and(|end| now < end);
+        self.too_late_for(if is_nested { Duration::ZERO } else { longest })
+    }
+
+    pub(super) fn too_late_for(&self, time: Duration) -> Instant {
+        self.drain.map_or(Instant::NEVER, |drain| drain.too_late_for(time))
+    }
+
+    /// Records that the work stops early. That only counts during a shutdown.
+    pub(super) fn interrupt(&mut self) {
+        if self.drain.is_some() {
+            self.interruption = self.interruption.max(Interruption::New);
+        }
+    }
+
+    /// Returns true once for work that the shutdown has interrupted.
+    pub(super) fn take_interruption(&mut self) -> bool {
+        let is_new = self.interruption == Interruption::New;
+        if is_new {
+            self.interruption = Interruption::Counted;
+        }
+        is_new
+    }
+}
