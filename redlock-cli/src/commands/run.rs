@@ -3,6 +3,7 @@
 mod counters;
 mod explain;
 mod retry;
+mod scheduled;
 mod unstarted;
 
 use std::env;
@@ -71,7 +72,7 @@ Examples:
   redlock run -n --local cleanup -- find /tmp/scratch -delete
   redlock run -w 30 -E 0 report -c 'make report > report.txt'
   redlock run --at-least 30s nightly -- /usr/local/bin/send-report
-  redlock run --once-per 20h --retry-failed -w 2m -E 0 nightly -- /usr/local/bin/send-report
+  redlock run --once-per 23h --retry-failed -w 2m -E 0 nightly -- /usr/local/bin/send-report
   redlock run --max-time 1h --stop-timeout 30s backup -- /usr/bin/backup --all
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --account importer-$REDLOCK_SLOT orders.csv'
@@ -90,26 +91,30 @@ pub(crate) struct Args {
     /// seconds
     ///
     /// It replaces acquireTimeout and acquireMaxRetries of a file. Without any of the three,
-    /// redlock waits indefinitely for the lock. Only this option also waits for nodes.
+    /// redlock waits indefinitely for the lock. Only this option also waits for nodes that are down.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// Keep others out for at least this long, however early the command ends: 10s, 30s; a plain
     /// number is seconds
     ///
     /// This makes a job run once when several machines start it within a few seconds. Unless --wait
-    /// is given, redlock does not wait for the lock, because a caller that waited this long would
-    /// run the job again. The maximum is maxExpiration (30 s by default). ZooKeeper does not
-    /// support this. With -s, only writers are kept out. For hours or days, use --once-per.
+    /// is given, redlock does not wait for a holder, because it would then run the job again. It
+    /// does wait for the quarantine of restarted nodes. The maximum is maxExpiration (30 s by
+    /// default). ZooKeeper does not support this. With -s, only writers are kept out. For hours or
+    /// days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
-    /// Start the command at most once per period, across all machines: 20h, 7d, up to 365d
+    /// Start the command at most once per period, across all machines: 1h, 7d, up to 365d
     ///
-    /// The period is measured from the job's start, so make it shorter than the schedule: 20h for a
-    /// daily job. A skipped run exits as with -n, and -v shows who ran the job and when it is due.
-    /// Only --wait waits for the lock, and nothing waits for the period. A failed command still
-    /// consumes its period, unless you pass --retry-failed or run `redlock reset`. A single
-    /// memcached and a directory in memory are refused, because a restart would empty them. That
-    /// includes --local if it uses /run/lock.
+    /// The period may equal the schedule, because a caller that is slightly early waits until the
+    /// job is due: for up to a tenth of the period, 2 minutes and --wait, or 1 s with -n. A daily job
+    /// in a zone with daylight saving needs 23h. Only --wait waits for a holder. Without it and -n,
+    /// redlock waits for the quarantine of restarted nodes.
+    ///
+    /// A skipped run exits as with -n, and -v shows who ran the job and when it is due. A failed
+    /// command still consumes its period, unless you pass --retry-failed or run `redlock reset`. A
+    /// single memcached and a directory in memory are refused, because a restart would empty them.
+    /// That includes --local if it uses /run/lock.
     #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
     once_per: Option<Duration>,
     #[command(flatten)]
@@ -186,7 +191,7 @@ pub(crate) struct Args {
     words: Vec<OsString>,
 }
 
-/// The guard, or `None` if a single try has found the lock taken or the job not due.
+/// The guard, or `None` if a single try has found the lock taken.
 type Acquired = Result<Option<LockGuard>, AcquireError>;
 
 /// A client whose wait for the lock has ended. It must be shut down, whatever the result.
@@ -236,8 +241,7 @@ impl Args {
                 Err(error) => Err(error),
             },
             Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
-            Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
-            Ok(Err(error)) => Err(error.into()),
+            Ok(Err(error)) => self.not_granted(error),
             Err(interrupted) => Err(interrupted),
         };
 
@@ -328,10 +332,9 @@ impl Args {
         if self.waits_forever() { Duration::from_secs(1) } else { Duration::MAX }
     }
 
-    /// Whether the wait has no limit. `--at-least` and `--once-per` skip a job that runs elsewhere,
-    /// and so do not wait.
+    /// Whether the wait for a holder has no limit.
     fn waits_forever(&self) -> bool {
-        !self.no_wait && self.wait.is_none() && self.at_least.is_none() && self.once_per.is_none()
+        !self.no_wait && self.wait.is_none() && !self.is_scheduled()
     }
 
     /// Acquires the lock, or with `--slots` a permit. `limit` is the rest of `--wait`.
@@ -366,7 +369,13 @@ impl Args {
             lock = lock.wait_at_most(limit);
         }
 
-        if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
+        if waits {
+            return lock.acquire().await.map(Some);
+        }
+        if self.once_per.is_some() {
+            return self.try_periodic(lock).await;
+        }
+        lock.try_acquire().await
     }
 
     /// The program and its arguments.
@@ -378,6 +387,18 @@ impl Args {
             }
             None => self.words.clone(),
         }
+    }
+
+    /// Skips the command if the lock is taken or the job is not due. Anything else is a failure.
+    fn not_granted(&self, error: AcquireError) -> Result<ExitCode, CliError> {
+        if let AcquireError::NotDue(period) = &error {
+            self.check_period(period)?;
+        }
+        if !error.is_busy() {
+            return Err(error.into());
+        }
+
+        Ok(self.not_acquired(&error.to_string()))
     }
 
     /// The exit code of a skipped command. Prints nothing by default, like `flock`.

@@ -1,6 +1,7 @@
 //! `redlock run --once-per` and `redlock reset` on every store.
 
 mod restarts;
+mod schedules;
 
 use redlock::AcquireError;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, ZooKeeperEnsemble};

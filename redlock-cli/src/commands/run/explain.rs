@@ -4,10 +4,11 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use redlock::node::{MemoryStatus, ReaderEntry};
-use redlock::{AcquireError, LockGuard, LockName, Locks, ObstacleKind};
+use redlock::{AcquireError, LockGuard, LockName, Locks};
 use tokio::time::sleep;
 
 use super::Args;
+use super::scheduled::has_quarantine;
 use crate::listing::is_ensemble;
 use crate::log;
 use crate::permanent_key;
@@ -28,7 +29,8 @@ impl Args {
                 .await;
         }
 
-        let mut acquired = Box::pin(self.acquire(locks, name, limit));
+        let mut acquired =
+            Box::pin(self.despite_quarantine(locks, async || self.acquire(locks, name, limit).await));
         let mut key_check = Box::pin(permanent_key::report(locks, name, || true));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
         let mut wants_reason = true;
@@ -62,13 +64,11 @@ impl Args {
 
             // The quarantine may end meanwhile.
             let readiness = locks.readiness().await;
-            let has_quarantine =
-                readiness.obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Quarantined { .. }));
-            if !readiness.is_ready() && (reports_any_outage || has_quarantine) {
+            if !readiness.is_ready() && (reports_any_outage || has_quarantine(&readiness)) {
                 return readiness.to_string();
             }
             if self.explains() {
-                return self.describe_holder(locks, name).await;
+                return self.explain_skip(locks, name).await;
             }
         }
     }
@@ -78,9 +78,9 @@ impl Args {
         self.verbose || io::stderr().is_terminal()
     }
 
-    /// The reason why a single try has failed: the job is not due, or the lock is taken.
+    /// The reason why the command cannot run now: the job is not due, or the lock is taken.
     pub(super) async fn explain_skip(&self, locks: &Locks, name: &LockName) -> String {
-        if (self.verbose || log::is_on())
+        if (self.explains() || log::is_on())
             && self.once_per.is_some()
             && let Ok(Some(period)) = locks.period(name).await
         {
