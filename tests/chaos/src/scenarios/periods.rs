@@ -1,14 +1,17 @@
 //! Jobs that start once per period, while servers are killed and clients vanish.
 
+use std::future::pending;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::channel::oneshot;
 use futures::executor::block_on;
+use futures::future::{Either, select};
 use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, wrapper};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
-use redlock::{AcquireError, Lock, LockGuard, Locks};
+use redlock::{AcquireError, Instant, Lock, LockGuard, Locks};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
@@ -55,6 +58,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source(SOURCE)
         .ttl(1_000)
         .kills(&["period_recheck"]),
+    scenario("schedule-after-a-pause", schedule_after_a_pause)
+        .about("a schedule resumes after a pause, and counts its period from the end of the last one")
+        .source("any schedule that avoids creeping by adding the period to the last due time")
+        .patient()
+        .kills(&["period_slack"]),
 ];
 
 fn job(locks: &Locks) -> Lock {
@@ -239,4 +247,28 @@ fn paused_starter(fixture: &Fixture) -> Result {
     let second = paused_after_read(fixture, &other)?;
 
     bad_if(block_on(first) && block_on(second), "two clients start the job in one period")
+}
+
+fn schedule_after_a_pause(fixture: &Fixture) -> Result {
+    const PAUSE: Duration = Duration::from_secs(3);
+
+    let locks = fixture.client(0)?;
+    drop(block_on(job(&locks).once_per(Duration::from_millis(10)).acquire())?);
+    thread::sleep(PAUSE);
+
+    // The job keeps its turn, and the loop is dropped with it.
+    let resumed = Instant::now();
+    let (started, start) = oneshot::channel();
+    let mut started = Some(started);
+    let replica = job(&locks).keep_running(|_| {
+        started.take().map(|started| started.send(()));
+        pending::<std::result::Result<(), String>>()
+    });
+    if let Either::Left((Err(error), _)) = block_on(select(Box::pin(replica), start)) {
+        return Err(error.into());
+    }
+
+    let Some(period) = block_on(locks.period(NAME))? else { return bad("the job has no period") };
+    let early = period.elapsed.saturating_sub(Instant::now().saturating_since(resumed));
+    bad_if(early > PAUSE / 2, format!("the period has begun {early:.0?} before its job"))
 }

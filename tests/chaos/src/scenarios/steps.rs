@@ -5,14 +5,16 @@ use std::future::pending;
 use std::thread;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::executor::block_on;
-use redlock::{Instant, RunError};
+use futures::future::join;
+use redlock::{AcquireError, Instant, RunError};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
 use super::fixture::NAME;
-use super::{Fixture, Result, Scenario, bad_if, scenario};
+use super::{Finding, Fixture, Result, Scenario, bad, bad_if, scenario};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -53,6 +55,21 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("any election with a fixed grace period")
         .patient()
         .kills(&["step_finishes"]),
+    scenario("deploy-during-inner-step", deploy_during_inner_step)
+        .about("a leader that steps down is cancelled while it pays in a step of the order's own lock")
+        .source("any election that knows nothing of the locks inside its work")
+        .patient()
+        .kills(&["inner_step"]),
+    scenario("transfer-during-deploy", transfer_during_deploy)
+        .about("a shutdown comes between a debit and its credit, and refuses the credit its lock")
+        .source("any client that refuses all locks once it shuts down")
+        .patient()
+        .kills(&["step_acquires"]),
+    scenario("step-at-the-end-of-a-shutdown", step_at_the_end_of_a_shutdown)
+        .about("a loop begins payments until its shutdown has run out of time, so the exit interrupts the last")
+        .source("any shutdown that only waits for its holders")
+        .patient()
+        .kills(&["step_fits"]),
 ];
 
 /// The time that each step really takes. It is short, so that the last one begins as late as the
@@ -182,18 +199,70 @@ fn deploy_during_step(fixture: &Fixture) -> Result {
         election.retire();
         let step = step?;
 
-        // The payment takes much longer than the grace.
-        let (paid, payment) = oneshot::channel::<()>();
-        thread::spawn(move || {
-            thread::sleep(50 * ACTUAL_STEP);
-            drop(paid);
-        });
-        let _ = payment.await;
-
+        pay().await;
         is_recorded.set(true);
         step.done();
         Ok::<_, redlock::StepError>(())
     }))?;
 
     bad_if(!is_recorded.get(), "a leader was cancelled within the stated time of its step")
+}
+
+fn deploy_during_inner_step(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let order = &fixture.acquire(&locks)?;
+    let election = &locks.election("leader").grace(ACTUAL_STEP);
+    let is_recorded = &Cell::new(false);
+
+    block_on(election.keep_running(|_| async move {
+        let step = order.step(fixture.ttl() / 4);
+        election.retire();
+        let step = step?;
+
+        pay().await;
+        is_recorded.set(true);
+        step.done();
+        Ok::<_, redlock::StepError>(())
+    }))?;
+
+    bad_if(!is_recorded.get(), "a leader was cancelled within the stated time of an inner step")
+}
+
+/// A payment that takes much longer than the grace.
+async fn pay() {
+    let (paid, payment) = oneshot::channel::<()>();
+    thread::spawn(move || {
+        thread::sleep(50 * ACTUAL_STEP);
+        drop(paid);
+    });
+    let _ = payment.await;
+}
+
+fn transfer_during_deploy(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let debit = fixture.acquire(&locks)?;
+    let step = debit.step(fixture.ttl() / 2)?;
+
+    let transfer = async {
+        let credit = locks.lock("credit").wait_at_most(LIMIT).acquire().await.map(drop);
+        step.done();
+        drop(debit);
+        credit
+    };
+    match block_on(join(locks.shutdown(LIMIT), transfer)).1 {
+        Err(AcquireError::ShutDown) => bad("a running step was refused its second lock"),
+        credit => credit.map(|()| Finding::Good).map_err(Into::into),
+    }
+}
+
+fn step_at_the_end_of_a_shutdown(fixture: &Fixture) -> Result {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    let locks = fixture.client(0)?;
+    let guard = fixture.acquire(&locks)?;
+    let mut shutdown = Box::pin(locks.shutdown(TIMEOUT));
+    let _ = (&mut shutdown).now_or_never();
+
+    thread::sleep(TIMEOUT / 2);
+    bad_if(guard.step(TIMEOUT).is_ok(), "a step begins that cannot end before the shutdown does")
 }

@@ -151,6 +151,10 @@ scenarios! {
     revoked_while_working [revoke_keeps_out];
     late_write [step_delay];
     deploy_during_step [step_finishes];
+    deploy_during_inner_step [inner_step];
+    transfer_during_deploy [step_acquires];
+    step_at_the_end_of_a_shutdown [step_fits];
+    schedule_after_a_pause [period_slack];
 }
 
 // In these, a step must end before a lock expires or a node times out.

@@ -44,6 +44,7 @@ const BRIEF: &[Promise] = promises![
 const WAITING: &[Promise] = promises![
     features::job_starts_once_per_period,
     features::job_counts_once_it_has_succeeded,
+    features::replicas_take_over_a_failed_job_and_keep_its_schedule,
     ends::dead_holder_expires_after_renewals,
     ends::paused_holder_loses_its_lock,
     ends::short_locks_last_for_their_ttl,

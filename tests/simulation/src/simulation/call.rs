@@ -39,6 +39,10 @@ impl Call {
         }
     }
 
+    pub(crate) fn is_shutdown(&self) -> bool {
+        matches!(self.action, Action::Shutdown(_))
+    }
+
     pub(crate) fn priority(&self) -> u64 {
         self.request().map_or(0, |request| request.priority)
     }
@@ -79,7 +83,8 @@ pub(crate) enum Action {
     Revoke(LockName),
     Build,
     Init,
-    Shutdown,
+    /// Contains the timeout.
+    Shutdown(Duration),
 }
 
 /// The arguments of an acquiring call. Invariants judge by these, never by what a guard says of
@@ -100,6 +105,8 @@ pub(crate) struct Request {
     pub(crate) grace: Option<Duration>,
     /// `None` unless the call sets one.
     pub(crate) stop_margin: Option<Duration>,
+    /// The hold whose work makes the call.
+    pub(crate) outer: Option<usize>,
 }
 
 impl Request {
@@ -119,6 +126,7 @@ impl Request {
             priority: 0,
             grace: None,
             stop_margin: None,
+            outer: None,
         }
     }
 
@@ -158,6 +166,8 @@ pub(crate) enum Method {
     AcquireEach,
     /// `reset_period`.
     Reset,
+    /// One turn of `Lock::keep_running`.
+    KeepRunning,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -251,6 +261,9 @@ impl fmt::Display for Action {
         }
         if request.retries_failed {
             write!(f, ", retry failed")?;
+        }
+        if let Some(outer) = request.outer {
+            write!(f, ", inside hold {outer}")?;
         }
         if request.priority > 0 {
             write!(f, ", priority {}", request.priority)?;

@@ -134,7 +134,7 @@ pub(crate) enum Event<'a> {
     StepRefused {
         hold: usize,
     },
-    /// The work of a leader returns an error to `keep_running`.
+    /// The work returns an error to `keep_running`.
     WorkFailed {
         hold: usize,
     },

@@ -6,7 +6,7 @@
 //! | exclusive work | No rival starts during a step that `remaining()` has covered, before the work's destructor has run, or within the takeover delay of work that was cut short. Only keys that the nodes have lost or expired excuse that |
 //! | steps | No rival starts during a step's stated time, unless the nodes have lost the keys. No release or handoff comes while it runs, or within that time after it was abandoned |
 //! | long steps, bounded validity | No rival starts during a long step's stated time, unless its holder has stopped renewing and a node has lost the key since. No validity exceeds `max_ttl` |
-//! | true cancellation | Only a loss cancels a step that keeps to its time. Other work is cancelled only at its margin, or after a grace that follows its last step |
+//! | true cancellation | Only a loss cancels a step that keeps to its time, and a step on an inner lock gets the outer validity. Other work is cancelled only at its margin, or after a grace that follows its last step |
 //! | stop margin, margin kept | No step begins within the stop margin, and other work is dropped there unless it has a clean-up. A hold that ends within the margin is not released before its validity ends |
 //! | clock steps, standstill | Clocks that are all set back excuse nothing. If they are all set ahead, two holders need one that has not noticed it, and one that has not watched. A suspended holder keeps no lock that a rival has had |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
@@ -29,10 +29,11 @@
 //! | user code | No waker or node runs under a mutex of the library |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
 //! | success counts | With `retry_failed`, only a job that has reported its success makes others skip. Once that is confirmed, no job starts within its period |
+//! | due job runs | A healthy replica of `keep_running` starts a job within 1.3 s of the time at which it is due and its lock is free |
 //! | forced in time | Only `force_revoke` removes a tombstone, and only after its owner's validity |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
 //! | true end | A holder that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
-//! | left to expire | After `let_expire`, no release is sent, and nobody gets the lock within its validity |
+//! | left to expire | After `let_expire`, no release is sent before the keys would expire, and nobody gets the lock within its validity |
 //! | work tokens | While a token lives, its lock is not released, its candidate does not win again, and a shutdown counts it |
 //! | failed work, keeps running | A leader whose work has failed pauses. `keep_running` returns only after `retire` or a shutdown |
 //! | standby leads next | After an error, a stall or a revocation, a leader does not lead again before a healthy standby that was waiting |
@@ -43,7 +44,9 @@
 //! | adaptation | After a change of distance or capacity, or a stall, calls are served and held locks stay: see `plans/routes.rs` |
 //! | nodes return | After an operator's error, a message names an action, and that action brings the node back |
 //! | no stray write, one fleet | Queries and misconfigured clients write nothing. Clients with the right settings are accepted |
-//! | shutdown | The report counts every guard and every lease in flight. No guard is returned afterwards |
+//! | shutdown | The report counts every guard and every lease in flight |
+//! | only steps acquire | During a shutdown, only a running step gets a lock, and it is not refused one. Nobody gets one afterwards |
+//! | no step in flight | A shutdown that reports no open work leaves no step behind. At its deadline, a step that keeps to its time has had half of the timeout |
 //!
 //! A node is healthy for a process if it is admitted, and no fault has hit the two since the
 //! process started, or for 2.1 s. A moved address and each step of a change count as faults here,
@@ -51,6 +54,7 @@
 //! promises that still hold there.
 
 mod clocks;
+mod deploys;
 mod effects;
 mod fleets;
 mod free_locks;
@@ -66,6 +70,7 @@ mod promises;
 mod queries;
 mod revoke;
 mod rivals;
+mod schedules;
 mod spare;
 mod steps;
 mod stopping;
@@ -124,6 +129,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("once per period", Box::new(periods::once_per_period)),
         ("success counts", periods::success_counts()),
         ("no false skip", periods::no_false_skip()),
+        ("due job runs", schedules::due_job_runs()),
         ("quarantine", Box::new(nodes::quarantine)),
         ("nodes", Box::new(nodes::promises)),
         ("stored tokens", Box::new(nodes::stored_tokens)),
@@ -147,6 +153,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("user code", Box::new(effects::no_user_code_under_mutex)),
         ("no stray write", Box::new(effects::no_stray_write)),
         ("shutdown", Box::new(effects::shutdown)),
+        ("only steps acquire", Box::new(deploys::only_steps_acquire)),
+        ("no step in flight", Box::new(deploys::no_step_in_flight)),
     ]
 }
 

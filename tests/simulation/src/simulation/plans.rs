@@ -106,6 +106,13 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
         setting.features.push(Feature::CleanUps);
         setting.operations.push((12, Operation::Run));
     }
+    if matches!(seed % 47, 7 | 9 | 10 | 11 | 12 | 14 | 16) && suits_long_work(seed, &setting) {
+        setting.features.push(Feature::Transfers);
+        setting.operations.extend([(12, Operation::Deploy), (6, Operation::Run)]);
+    }
+    if matches!(seed % 47, 14 | 16 | 21 | 24 | 25 | 27) && suits_long_work(seed, &setting) {
+        add_schedules(dice, &mut setting);
+    }
     // No known seed has one of these remainders. A delay of three long TTLs would outlast the run.
     if matches!(seed % 13, 4 | 5 | 10) && of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl)
     {
@@ -139,6 +146,17 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
 /// Whether work may outlast its validity. With long TTLs or in a burst, it would outlast the run.
 fn suits_long_work(seed: u64, setting: &Setting) -> bool {
     of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl) && setting.capacities.is_empty()
+}
+
+/// Adds replicas of periodic jobs. A start is promised only on healthy nodes.
+fn add_schedules(dice: &Dice<'_>, setting: &mut Setting) {
+    setting.operations.push((20, Operation::Schedule));
+    setting.features.extend(dice.coin().then_some(Feature::RetryFailed));
+
+    if dice.below(3) == 0 && setting.procedures.is_empty() {
+        setting.network = Network::Slow;
+        setting.troubles.clear();
+    }
 }
 
 /// Lets the first client keep a lock busy, in a run that is long enough for its gaps.

@@ -263,17 +263,12 @@ impl Scene {
                 hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);
             }
             Event::LongStepAsked { hold } => self.holds[*hold].steps.ask_for_long(),
-            Event::StepBegan { hold, longest, is_long } => {
-                let hold = &mut self.holds[*hold];
-                hold.steps.begin(holds::Step { end: hold.env.now() + *longest, is_long: *is_long });
-            }
-            Event::StepDone { hold } => {
-                let hold = &mut self.holds[*hold];
-                hold.steps.finish(hold.env.now());
-            }
+            Event::StepBegan { hold, longest, is_long } => self.on_step(*hold, |steps, now| {
+                steps.begin(holds::Step { began: now, end: now + *longest, is_long: *is_long });
+            }),
+            Event::StepDone { hold } => self.on_step(*hold, holds::Steps::finish),
             Event::StepAbandoned { hold, longest } => {
-                let hold = &mut self.holds[*hold];
-                hold.steps.abandon(*longest, hold.env.now());
+                self.on_step(*hold, |steps, now| steps.abandon(*longest, now));
             }
             Event::StepRefused { hold } => self.holds[*hold].steps.was_refused = true,
             Event::WorkFailed { hold } => self.holds[*hold].has_failed = true,

@@ -72,6 +72,12 @@ const ALL: &[&str] = &[
     "a crash in a long step",
     "a key restored in a long step",
     "a step defers a cancellation",
+    "an inner step defers a cancellation",
+    "a step acquires in a shutdown",
+    "a step refused by a shutdown",
+    "a transfer of a leader done in a shutdown",
+    "a scheduled job starts",
+    "a scheduled job is taken over",
     "work cancelled at its margin",
     "a clean-up cancelled",
     "a guard ends within its margin",
@@ -151,8 +157,8 @@ pub struct Record(BTreeMap<&'static str, u64>);
 impl Record {
     /// Counts the situations of an event, before the event changes the scene.
     pub(super) fn see(&mut self, scene: &Scene, event: &Event<'_>) {
-        let situations = [situation(scene, event), of_long_step(scene, event), of_stopping(scene, event)];
-        situations.into_iter().flatten().for_each(|situation| self.count(situation));
+        let kinds = [situation, of_long_step, of_stopping, of_deploy, of_schedule];
+        kinds.into_iter().filter_map(|kind| kind(scene, event)).for_each(|situation| self.count(situation));
     }
 
     pub(super) fn count(&mut self, situation: &'static str) {
@@ -241,7 +247,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         {
             "a late heartbeat"
         }
-        Event::WorkFailed { .. } => "a leader fails",
+        Event::WorkFailed { hold } if scene.holds[*hold].term.is_some() => "a leader fails",
         Event::TookToken { hold } if scene.holds[*hold].term.is_some() => "a leader takes a work token",
         Event::TookToken { .. } => "a holder takes a work token",
         Event::Step { .. } => "a step of work",
@@ -320,14 +326,52 @@ fn of_stopping(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
 
     let is_out_of_time = hold.held.remaining() <= scene.reserve_of(hold);
     Some(match event {
+        Event::Polled { .. } if is_out_of_time && hold.inner_steps.running().is_some() => {
+            "an inner step defers a cancellation"
+        }
         Event::Polled { .. } if is_out_of_time => "a step defers a cancellation",
         Event::Cancelled { .. } if is_out_of_time && hold.clean_up.is_some() => "a clean-up cancelled",
         Event::Cancelled { .. } if is_out_of_time => "work cancelled at its margin",
-        Event::LetGo { .. } if scene.request_of(hold).method != Method::Run => {
+        Event::LetGo { .. }
+            if !matches!(scene.request_of(hold).method, Method::Run | Method::KeepRunning) =>
+        {
             "a guard ends within its margin"
         }
         _ => return None,
     })
+}
+
+fn of_deploy(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
+    let (Event::Acquired { hold } | Event::StepRefused { hold } | Event::StepDone { hold }) = event else {
+        return None;
+    };
+    let hold = &scene.holds[*hold];
+    if scene.processes[hold.process].phase != Phase::Closing {
+        return None;
+    }
+
+    let outer = scene.request_of(hold).outer.map(|outer| &scene.holds[outer]);
+    let is_healthy = hold.held.is_valid() && !scene.is_at_risk(hold);
+    Some(match event {
+        Event::Acquired { .. } if outer.is_some() => "a step acquires in a shutdown",
+        Event::StepRefused { .. } if is_healthy && hold.term.is_none() => "a step refused by a shutdown",
+        Event::StepDone { .. } if outer?.term.is_some() => "a transfer of a leader done in a shutdown",
+        _ => return None,
+    })
+}
+
+fn of_schedule(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
+    let Event::Acquired { hold: number } = event else { return None };
+    let new = &scene.holds[*number];
+    if scene.request_of(new).method != Method::KeepRunning {
+        return None;
+    }
+
+    let old = scene.holds[..*number].iter().rfind(|old| old.name == new.name);
+    let is_taken_over = old.is_some_and(|old| {
+        old.client != new.client && old.has_failed && scene.request_of(old).retries_failed
+    });
+    Some(if is_taken_over { "a scheduled job is taken over" } else { "a scheduled job starts" })
 }
 
 fn of_abandoned_step(scene: &Scene, hold: &Hold) -> &'static str {

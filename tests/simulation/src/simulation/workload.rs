@@ -3,6 +3,7 @@
 mod bursts;
 mod caller;
 mod clean_ups;
+mod deploys;
 mod elections;
 mod features;
 mod floods;
@@ -11,6 +12,7 @@ mod loops;
 mod periods;
 mod process;
 mod queries;
+mod schedules;
 mod steps;
 mod tokens;
 mod traffic;
@@ -151,6 +153,8 @@ impl Process {
             }
             Operation::Misconfigure => world.start_misconfigured(self.client).await,
             Operation::Shutdown => self.shut_down_while_busy().await,
+            Operation::Deploy => Box::pin(self.deploy()).await,
+            Operation::Schedule => Box::pin(self.schedule()).await,
         }
     }
 }

@@ -7,6 +7,7 @@
 mod holders;
 mod long_steps;
 mod margins;
+mod shutdowns;
 mod steps;
 mod work;
 

@@ -3,6 +3,7 @@
 //! The simulation shows mutual exclusion under faults.
 
 mod answers;
+mod deploys;
 mod expiring;
 mod forcing;
 mod handoff;
@@ -10,6 +11,7 @@ mod holding;
 mod interrupted;
 mod late_polls;
 mod least_time;
+mod long_steps;
 mod many_names;
 mod overload;
 mod periods;
@@ -19,6 +21,7 @@ mod reconnect;
 mod rejoining;
 mod retrying;
 mod revoking;
+mod schedules;
 mod semaphore;
 mod several;
 mod shared;

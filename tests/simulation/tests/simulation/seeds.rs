@@ -193,6 +193,18 @@ fn long_steps_keep_all_invariants() {
 }
 
 #[test]
+fn deploys_keep_all_invariants() {
+    // Not every seed shuts down within a step, so begin with one that does.
+    let seeds = [106].into_iter().chain(simulation::seeds_with("mixed", &["Transfers"]));
+    assert_runs_pass_and_reach(seeds, "a step acquires in a shutdown");
+}
+
+#[test]
+fn schedules_keep_all_invariants() {
+    assert_seeds_pass_and_reach(&["Schedule"], "a scheduled job starts");
+}
+
+#[test]
 fn change_of_the_nodes_finishes_after_a_dead_holders_long_lock() {
     let (run, journal) = simulation::replay(755, Protections::default());
 

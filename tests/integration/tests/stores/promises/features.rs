@@ -4,8 +4,9 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-use redlock::blocking::Lock;
-use redlock::{AcquireError, Instant};
+use futures::executor::block_on;
+use redlock::blocking::{Lock, Locks};
+use redlock::{AcquireError, Instant, RunError};
 use redlock_testkit::support::{LONG, eventually};
 
 use super::fixture::{Fixture, assert_not_before, finish, hold, next_token};
@@ -141,6 +142,35 @@ pub(super) fn job_counts_once_it_has_succeeded(fixture: &Fixture, name: &str) {
     slow.mark_succeeded().unwrap();
     slow.finish();
     eventually("the job is due again", || job.try_acquire().unwrap().is_some());
+}
+
+pub(super) fn replicas_take_over_a_failed_job_and_keep_its_schedule(fixture: &Fixture, name: &str) {
+    let clients = [(); 2].map(|()| fixture.client());
+    let starts = &Mutex::new(Vec::new());
+    let replica = |locks: &Locks| {
+        let job = locks.as_async().lock(name).once_per(PERIOD).retry_failed();
+        block_on(job.keep_running(|_| async move {
+            let mut starts = starts.lock().unwrap();
+            starts.push(Instant::now());
+            if starts.len() == 1 { Err("the mail server is down") } else { Ok(()) }
+        }))
+    };
+    if !fixture.store.features.lists {
+        assert!(matches!(replica(&clients[0]), Err(RunError::Acquire(_))));
+        return;
+    }
+
+    thread::scope(|scope| {
+        let replicas = clients.each_ref().map(|locks| scope.spawn(|| replica(locks)));
+        eventually("the job is retried, and runs in the next period", || starts.lock().unwrap().len() >= 3);
+
+        clients.iter().for_each(|locks| assert_eq!(locks.shutdown(LONG).open_guards, 0));
+        replicas.into_iter().for_each(|replica| replica.join().unwrap().unwrap());
+    });
+
+    // The retry has begun its period after the first start, or at most a tenth of it earlier.
+    let starts = starts.lock().unwrap();
+    assert!(starts[2] + fixture.store.clock_error + PERIOD / 10 >= starts[0] + PERIOD, "{starts:?}");
 }
 
 pub(super) fn readers_exclude_only_writers(fixture: &Fixture, name: &str) {

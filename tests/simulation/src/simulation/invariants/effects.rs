@@ -139,15 +139,9 @@ fn explains_write(scene: &Scene, call: &Call, asked: &Asked) -> bool {
     }
 }
 
-/// `shutdown` accounts for every guard and every key, and no guard is returned once it was called.
+/// `shutdown` accounts for every guard and every key. `deploys.rs` has its promises to steps.
 pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
-        Event::Acquired { hold } => {
-            let hold = &scene.holds[*hold];
-            forbid(scene.processes[hold.process].phase != Phase::Running, || {
-                format!("call {} got {:?} after shutdown was called", hold.call, hold.name)
-            })
-        }
         Event::Ended { call, result: CallResult::Closed } => {
             let is_running = scene.processes[scene.calls[*call].process].phase == Phase::Running;
             forbid(is_running, || format!("call {call} reports a shutdown that nobody began"))

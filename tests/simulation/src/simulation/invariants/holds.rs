@@ -9,7 +9,7 @@ use redlock::testing::faulty::Op;
 use redlock::{FencingToken, Instant, LockName, LockState, LostReason};
 
 use super::{Rule, Verdict, forbid};
-use crate::simulation::call::CallResult;
+use crate::simulation::call::{Action, CallResult};
 use crate::simulation::event::{Asked, Event};
 use crate::simulation::scene::{Hold, Scene};
 
@@ -299,7 +299,8 @@ pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// A lock that is left to expire is never released, and keeps others out for its validity.
+/// A lock that is left to expire is not released before it would expire, and keeps others out for its
+/// validity.
 pub(super) fn left_to_expire() -> Rule {
     let mut owners = Vec::new();
     Box::new(move |scene, event| match event {
@@ -307,9 +308,12 @@ pub(super) fn left_to_expire() -> Rule {
             owners.extend_from_slice(&scene.holds[*hold].owners);
             Ok(())
         }
-        Event::Released { node, name, owner, .. } => forbid(owners.contains(owner), || {
-            format!("node {node} gets a release of {name:?}, which was left to expire")
-        }),
+        Event::Released { node, name, owner, .. } => {
+            let has_expired = scene.latest_hold_of(owner).is_some_and(|hold| scene.has_only_surplus(hold));
+            forbid(owners.contains(owner) && !has_expired, || {
+                format!("node {node} gets a release of {name:?}, which was left to expire")
+            })
+        }
         _ => successions(scene, event).try_for_each(|(old, new)| {
             forbid(owners.contains(&old.owner) && !old.is_past(), || {
                 format!("call {} acquired {:?} within the validity of call {}", new.call, new.name, old.call)
@@ -382,7 +386,12 @@ pub(super) fn successions<'a>(
 pub(super) fn former(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Tick = event else { return Ok(()) };
 
-    match scene.open_holds().find(|(_, hold)| hold.let_go.is_some() && hold.held.is_valid()) {
+    // `keep_running` records a success between the end of the work and the release.
+    let records_success =
+        |number| scene.open_calls().any(|(_, call)| call.action == Action::MarkSucceeded(number));
+
+    let mut let_go = scene.open_holds().filter(|(_, hold)| hold.let_go.is_some());
+    match let_go.find(|&(number, hold)| hold.held.is_valid() && !records_success(number)) {
         None => Ok(()),
         Some((_, hold)) => Err(format!("call {} has let go of {:?}, and holds it", hold.call, hold.name)),
     }

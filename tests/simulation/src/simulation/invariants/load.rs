@@ -115,7 +115,7 @@ pub(super) fn wait_limit(scene: &Scene, event: &Event<'_>) -> Verdict {
     let has_one_limit = match request.method {
         Method::Acquire | Method::AcquireEach => true,
         Method::Run => request.targets[0].kind != Kind::Election,
-        Method::Try | Method::AcquireAll | Method::Reset => false,
+        Method::Try | Method::AcquireAll | Method::Reset | Method::KeepRunning => false,
     };
 
     // The client's clock may be slow.

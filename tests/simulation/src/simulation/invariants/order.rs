@@ -16,7 +16,9 @@ use crate::simulation::scene::{Hold, Phase, Scene};
 /// Writers of one process are served in the order of their calls, unless their time is up.
 pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
-    if hold.is_shared {
+
+    // A shutdown empties the queues, and those who may go on join them again.
+    if hold.is_shared || scene.processes[hold.process].phase != Phase::Running {
         return Ok(());
     }
 

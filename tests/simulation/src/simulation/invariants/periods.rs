@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::LockName;
+use redlock::{Instant, LockName, LockState};
 
 use super::{Rule, Verdict, forbid};
 use crate::simulation::call::{Action, Call, CallResult, Kind, Method, Request};
@@ -70,7 +70,7 @@ fn found_due<'a>(scene: &'a Scene, event: &'a Event<'_>) -> Option<(usize, &'a L
 /// A confirmed `mark_succeeded`.
 struct Success {
     hold: usize,
-    /// Whether the lock was still valid at the confirmation.
+    /// Whether the lock had not been lost by the confirmation.
     is_in_time: bool,
     /// The first call that began after it.
     next_call: usize,
@@ -83,7 +83,7 @@ pub(super) fn success_counts() -> Rule {
         if let Event::Ended { call, result: CallResult::Ok } = event
             && let Action::MarkSucceeded(hold) = scene.calls[*call].action
         {
-            let is_in_time = scene.holds[hold].held.is_valid();
+            let is_in_time = !matches!(scene.holds[hold].held.state(), LockState::Lost(_));
             successes.push(Success { hold, is_in_time, next_call: scene.calls.len() });
         }
 
@@ -140,8 +140,7 @@ fn must_see_period(scene: &Scene, number: usize, start: &Hold) -> bool {
     }
 
     let starter = &scene.calls[start.call];
-    let end = scene.leases[&start.owner].sent + period;
-    if scene.now + tolerance(scene, [call, starter]) >= end {
+    if scene.now + tolerance(scene, [call, starter]) >= earliest_beginning(scene, start, period) + period {
         return false;
     }
 
@@ -153,6 +152,17 @@ fn must_see_period(scene: &Scene, number: usize, start: &Hold) -> bool {
     }
 
     is_in_every_quorum(scene, call, start) && is_passed_on(scene, [call, starter])
+}
+
+/// A caller that has waited for the end of the last period counts its own from there.
+fn earliest_beginning(scene: &Scene, start: &Hold, period: Duration) -> Instant {
+    let slack = (period / 10).min(Duration::from_secs(1));
+    let beginning = scene.leases[&start.owner].sent.saturating_sub(slack);
+    if scene.request_of(start).method == Method::KeepRunning {
+        return beginning;
+    }
+
+    beginning.max(scene.calls[start.call].began)
 }
 
 /// Whether every quorum of the caller includes a node that has kept the record of this start.
@@ -205,7 +215,7 @@ pub(super) fn no_false_skip() -> Rule {
 }
 
 /// Whether the call with this number has `retry_failed`, and has reported no success of this job.
-fn awaits_success(scene: &Scene, starter: usize, name: &LockName) -> bool {
+pub(super) fn awaits_success(scene: &Scene, starter: usize, name: &LockName) -> bool {
     let reports_success = |call: &Call| {
         let Action::MarkSucceeded(number) = call.action else { return false };
         scene.holds[number].call == starter && scene.holds[number].name == *name

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redlock::Instant;
 use redlock::env::Env;
 
 use super::holds::successions;
@@ -13,7 +14,7 @@ use crate::simulation::scene::{Hold, Phase, Scene};
 /// A timer that is due may fire just after a tick.
 const ROUNDING: Duration = Duration::from_millis(1);
 
-/// Only a loss cancels a step that keeps to its time. Other work is cancelled only at its margin,
+/// Only a loss cancels a step that keeps to its time, also on an inner lock. Other work is cancelled only at its margin,
 /// or when a leader has used up the grace that follows its last step.
 pub(super) fn true_cancellation(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Cancelled { hold } = event else { return Ok(()) };
@@ -24,10 +25,26 @@ pub(super) fn true_cancellation(scene: &Scene, event: &Event<'_>) -> Verdict {
 
     forbid(hold.timely_step().is_some(), || format!("call {} is cancelled in a step", hold.call))?;
 
+    forbid(hold.env.now() < inner_step_defers_until(scene, hold), || {
+        format!("call {} is cancelled in a step of an inner lock", hold.call)
+    })?;
+
     let remaining = hold.held.remaining();
     forbid(remaining > scene.reserve_of(hold) && !may_be_past_grace(scene, hold), || {
         format!("call {} is cancelled with a validity of {remaining:?}", hold.call)
     })
+}
+
+/// A step on an inner lock may use all of the outer validity. One that outlasts it must leave a
+/// quarter of the margin.
+fn inner_step_defers_until(scene: &Scene, outer: &Hold) -> Instant {
+    let Some(step) = outer.inner_steps.running() else { return Instant::default() };
+
+    let valid_until = outer.held.valid_until();
+    if step.end < valid_until {
+        return step.end;
+    }
+    valid_until.saturating_sub(scene.request_of(outer).margin() / 4)
 }
 
 fn may_be_past_grace(scene: &Scene, hold: &Hold) -> bool {
@@ -46,7 +63,14 @@ pub(super) fn stops_at_margin(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
         Event::StepBegan { hold, .. } => {
             let hold = &scene.holds[*hold];
-            forbid(scene.is_at_risk(hold), || format!("call {} begins a step within its margin", hold.call))
+            forbid(scene.is_at_risk(hold), || format!("call {} begins a step within its margin", hold.call))?;
+
+            let outer = scene.request_of(hold).outer.map(|outer| &scene.holds[outer]);
+            let is_due =
+                |outer: &Hold| outer.is_supervised && outer.env.now() >= cancellation_due(scene, outer);
+            forbid(outer.is_some_and(is_due), || {
+                format!("call {} begins a step to evade a cancellation", hold.call)
+            })
         }
         Event::Polled { hold } => {
             let hold = &scene.holds[*hold];
@@ -66,10 +90,14 @@ pub(super) fn stops_at_margin(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Whether the work should have been cancelled at least `slack` ago.
 fn is_out_of_time(scene: &Scene, hold: &Hold, slack: Duration) -> bool {
-    let margin_at = hold.held.valid_until().saturating_sub(scene.reserve_of(hold));
-    let due = margin_at.max(hold.steps.result_at.unwrap_or_default());
+    let inner_result_at = hold.inner_steps.result_at.unwrap_or_default().min(hold.held.valid_until());
+    hold.env.now() >= cancellation_due(scene, hold).max(inner_result_at) + slack
+}
 
-    hold.env.now() >= due + slack
+/// The time at which the work is cancelled, unless it is in a step of an inner lock.
+fn cancellation_due(scene: &Scene, hold: &Hold) -> Instant {
+    let margin_at = hold.held.valid_until().saturating_sub(scene.reserve_of(hold));
+    margin_at.max(hold.steps.result_at.unwrap_or_default())
 }
 
 /// A hold that ends within its stop margin is neither released nor handed off before its validity

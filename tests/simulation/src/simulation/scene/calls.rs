@@ -6,8 +6,8 @@ use std::time::Duration;
 use redlock::Instant;
 use redlock::env::Env as _;
 
-use super::Scene;
-use crate::simulation::call::{Action, Call, Request, Target};
+use super::{Hold, Scene};
+use crate::simulation::call::{Action, Call, Method, Request, Target};
 use crate::simulation::sets::List;
 use crate::simulation::spy::Group;
 
@@ -17,6 +17,8 @@ pub(crate) struct ProcessState {
     pub(crate) list: List,
     pub(crate) role: Role,
     pub(crate) phase: Phase,
+    /// The shutdown that ends first.
+    pub(crate) drain: Option<Drain>,
     /// Its `Locks` is gone, with or without a shutdown.
     pub(crate) is_dropped: bool,
     /// Its groups are changing, so it takes grouped locks in the old group too.
@@ -29,6 +31,13 @@ pub(crate) struct ProcessState {
     pub(crate) last_request: Option<Instant>,
     /// By group and server.
     pub(crate) silences: BTreeMap<(Group, usize), Silence>,
+}
+
+/// The times of a shutdown, by the clock of its process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Drain {
+    pub(crate) halfway: Instant,
+    pub(crate) deadline: Instant,
 }
 
 /// The periods in which a server has left all probes and all requests about locks of one client
@@ -103,6 +112,7 @@ impl Scene {
             list,
             role,
             phase,
+            drain: None,
             started,
             is_dropped: false,
             probed: BTreeSet::new(),
@@ -116,8 +126,8 @@ impl Scene {
 
     /// Adds a call, and returns its number.
     pub(crate) fn begin(&mut self, process: usize, action: Action) -> usize {
-        if action == Action::Shutdown {
-            self.on_shutdown(process);
+        if let Action::Shutdown(timeout) = action {
+            self.on_shutdown(process, timeout);
         }
 
         self.open_calls.push(self.calls.len());
@@ -138,9 +148,26 @@ impl Scene {
         self.calls.len() - 1
     }
 
-    fn on_shutdown(&mut self, process: usize) {
+    /// Records that a replica is dropped while this call waits for its next turn.
+    pub(crate) fn drop_previous_turn(&mut self, call: usize) {
+        let Some(turn) = self.turn_before(call) else { return };
+        let number = turn.call;
+        self.calls[number].is_dropped = true;
+    }
+
+    /// The turn of `Lock::keep_running` with which this call has begun.
+    pub(crate) fn turn_before(&self, call: usize) -> Option<&Hold> {
+        let is_turn = |hold: &Hold| self.request_of(hold).method == Method::KeepRunning;
+        self.holds.iter().rfind(|hold| hold.next_call == call && is_turn(hold))
+    }
+
+    fn on_shutdown(&mut self, process: usize, timeout: Duration) {
         let state = &mut self.processes[process];
         state.phase = state.phase.max(Phase::Closing);
+
+        let now = self.envs[state.client].now();
+        let drain = Drain { halfway: now + timeout / 2, deadline: now + timeout };
+        state.drain = state.drain.filter(|earlier| earlier.deadline <= drain.deadline).or(Some(drain));
 
         // A work token can outlast its call, so calls that have ended count too.
         for call in 0..self.calls.len() {
@@ -161,7 +188,7 @@ impl Scene {
         let call = &mut self.calls[number];
         call.ended = Some(self.now);
         match call.action {
-            Action::Shutdown => self.processes[call.process].phase = Phase::Closed,
+            Action::Shutdown(_) => self.processes[call.process].phase = Phase::Closed,
             // The process knows the markers that were written during the call.
             Action::Init => self.processes[call.process].started = self.now,
             _ => {}

@@ -76,11 +76,13 @@ pub(crate) struct Hold {
     pub(crate) is_supervised: bool,
     /// The shortest time that its work has asked for a clean-up.
     pub(crate) clean_up: Option<Duration>,
-    /// Whether its leader's work has returned an error, missed a heartbeat or been revoked.
+    /// Whether its work has returned an error, or its leader has missed a heartbeat or been revoked.
     pub(crate) has_failed: bool,
     /// Whether its work has a token, and cannot be cancelled.
     pub(crate) has_token: bool,
     pub(crate) steps: Steps,
+    /// The steps that its work takes on another lock.
+    pub(crate) inner_steps: Steps,
     pub(crate) held: Held,
     pub(crate) term: Option<Term>,
     /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move
@@ -112,6 +114,7 @@ pub(crate) struct Steps {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step {
+    pub(crate) began: Instant,
     /// The end of the stated time.
     pub(crate) end: Instant,
     pub(crate) is_long: bool,
@@ -206,6 +209,22 @@ impl Scene {
     /// Whether the keys of a hold must stay for its takeover delay, although its work is gone.
     pub(crate) fn is_delayed(&self, hold: &Hold) -> bool {
         (hold.is_cut_short || hold.has_ended_in_outage) && !self.request_of(hold).takeover_delay.is_zero()
+    }
+
+    /// Whether only a long step that was refused can have kept the keys of a hold until now.
+    pub(crate) fn has_only_surplus(&self, hold: &Hold) -> bool {
+        let expiry = hold.held.valid_until() + self.request_of(hold).takeover_delay;
+        hold.steps.has_long && hold.env.now() >= expiry
+    }
+
+    /// Applies an event of a step to its hold, and to the hold whose work has taken that lock.
+    pub(super) fn on_step(&mut self, number: usize, record: impl Fn(&mut Steps, Instant)) {
+        let now = self.holds[number].env.now();
+        record(&mut self.holds[number].steps, now);
+
+        if let Some(outer) = self.request_of(&self.holds[number]).outer {
+            record(&mut self.holds[outer].inner_steps, now);
+        }
     }
 
     /// Whether the keys of a hold may stay for its takeover delay.
@@ -316,6 +335,7 @@ impl Scene {
             has_failed: false,
             has_token: false,
             steps: Steps::default(),
+            inner_steps: Steps::default(),
             heartbeat_due: None,
             held,
             term,

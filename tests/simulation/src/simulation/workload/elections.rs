@@ -290,6 +290,9 @@ impl Process {
 
     async fn serve(&self, term: &Term, holder: &Holder) {
         let time = self.draw_hold_time();
+        if self.wants_transfers(std::slice::from_ref(holder)) {
+            return Box::pin(self.work_in_transfers(holder, time)).await;
+        }
         if self.wants_long_step(3) {
             return Box::pin(self.work_in_long_step(std::slice::from_ref(holder))).await;
         }

@@ -31,6 +31,10 @@ pub(crate) enum Operation {
     Misconfigure,
     /// `shutdown` while other tasks are busy. The client then starts a new process.
     Shutdown,
+    /// `shutdown` while a holder or a leader of the same task works.
+    Deploy,
+    /// `Lock::keep_running`.
+    Schedule,
     /// Many calls at once. It needs nodes with a capacity.
     Burst,
 }
@@ -126,6 +130,8 @@ pub(crate) enum Feature {
     LongSteps,
     /// Locks have other stop margins, and their work cleans up after `stop_requested` or `at_risk`.
     CleanUps,
+    /// Work takes a second lock, and a step on it. Often all that is inside a step on the first.
+    Transfers,
 }
 
 impl Feature {

@@ -209,7 +209,7 @@ impl Process {
         let locks: Vec<_> = request.targets.iter().map(|target| self.lock_for(target, request)).collect();
         let guards = match request.method {
             Method::Try => locks[0].try_acquire().await?.map(|guard| vec![guard]),
-            Method::Reset => unreachable!("a reset returns no guard"),
+            Method::Reset | Method::KeepRunning => unreachable!("these calls return no guard"),
             Method::AcquireAll => Some(Lock::acquire_all(locks).await?),
             Method::AcquireEach => Some(Lock::acquire_each(locks).await?),
             Method::Acquire | Method::Run => Some(vec![locks[0].acquire().await?]),
@@ -277,7 +277,7 @@ impl Process {
     }
 
     /// Works for a while, or until one of the locks is lost.
-    async fn hold(&self, holders: &[Holder]) {
+    pub(super) async fn hold(&self, holders: &[Holder]) {
         let lost = select_all(holders.iter().map(|holder| Box::pin(holder.lost())));
         let mut time = self.draw_hold_time();
         if self.world.sometimes(Feature::Reconnects, 4) {
@@ -290,6 +290,9 @@ impl Process {
             time = time.max(holders[0].held().remaining());
         }
 
+        if self.wants_transfers(holders) {
+            return Box::pin(self.work_in_transfers(&holders[0], time)).await;
+        }
         if self.wants_long_step(5) {
             return Box::pin(self.work_in_long_step(holders)).await;
         }

@@ -200,7 +200,7 @@ impl Process {
     }
 
     pub(crate) async fn shut_down(&self, timeout: Duration) -> ShutdownReport {
-        let caller = self.begin(Action::Shutdown);
+        let caller = self.begin(Action::Shutdown(timeout));
         let report = self.groups.shutdown(timeout).await;
         caller.end(&CallResult::Report(report));
         report

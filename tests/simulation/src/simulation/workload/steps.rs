@@ -27,7 +27,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    fn done(mut self) {
+    pub(super) fn done(mut self) {
         self.ledger.tell(&Event::StepDone { hold: self.hold });
         self.step.take().into_iter().for_each(redlock::Step::done);
     }
@@ -144,7 +144,7 @@ impl Process {
     }
 
     /// Begins one step on each of the locks.
-    fn begin_steps(&self, holders: &[Holder]) -> Result<Vec<Step>, StepError> {
+    pub(super) fn begin_steps(&self, holders: &[Holder]) -> Result<Vec<Step>, StepError> {
         let ttl = holders[0].held().ttl().get();
         let longest = (ttl / self.world.dice().one_of(&[2, 3, 10])).min(MAX_STEP);
 
@@ -180,7 +180,7 @@ impl Process {
     }
 
     /// Does the work of a step. Returns false if it gives up, with a request that may land later.
-    async fn run_step(&self, steps: &[Step]) -> bool {
+    pub(super) async fn run_step(&self, steps: &[Step]) -> bool {
         let longest = steps[0].longest;
         let time = match self.world.below(8) {
             0 => 2 * longest,

@@ -34,7 +34,11 @@ impl Process {
     pub(super) fn check_stop_request(&self, holder: &Holder, is_expected: bool) {
         let held = holder.held();
         let seen = [holder.stop_requested().now_or_never().is_some(), held.is_stop_requested()];
-        if seen != [is_expected; 2] {
+
+        // A shutdown may ask any holder to stop in the second half of its timeout.
+        let drain = self.world.ledger.now().scene.processes[self.id].drain;
+        let is_late = drain.is_some_and(|drain| self.locks.env().now() >= drain.halfway);
+        if seen != [is_expected; 2] && !(is_late && seen == [true; 2]) {
             self.world.ledger.violate("work tokens", format!("{held:?} requests a stop: {seen:?}"));
         }
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use redlock::backend::memory::MemoryNode;
+use redlock::testing::faulty::Fault;
 use redlock::{
     Election, Held, Instant, Leadership, Lock, LockGroups, LockGuard, Locks, Permit, Step, StepError, Term,
     blocking,
@@ -232,6 +233,30 @@ impl<'a> Holder<'a> {
         self.world.within(SECOND, held.long_step(longest))
     }
 
+    /// Asks for a long step while the nodes do not reply for this time.
+    pub(super) fn long_step_in_stall(&self, longest: Duration, stall: Duration) -> Result<Step, StepError> {
+        let (world, held, kind) = (self.world, &self.held, self.kind);
+        let requests = self.client.requests();
+        self.client.meets(&Fault::drop_reply());
+
+        thread::scope(|scope| {
+            let caller = scope.spawn(|| {
+                if kind.is_blocking() {
+                    return held.long_step_blocking(longest);
+                }
+                futures::executor::block_on(held.long_step(longest))
+            });
+            advance_until(world, || self.client.requests() > requests);
+
+            world.sim.advance(stall);
+            self.client.meets(&Fault::none());
+            world.sim.advance(2 * SECOND);
+
+            advance_until(world, || caller.is_finished());
+            caller.join().unwrap()
+        })
+    }
+
     /// Lets time pass until `at`, and checks that the library cancels the work exactly then. A
     /// caller with a guard is never cancelled, and finishes instead. Returns `at`.
     pub(super) fn stop_at(&mut self, at: Instant) -> Instant {
@@ -382,10 +407,14 @@ pub(super) fn rival(client: &Client, kind: Kind) -> BoxFuture<'static, LockGuard
 fn block<T: Send>(world: &World, call: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| {
         let caller = scope.spawn(call);
-        while !caller.is_finished() {
-            world.sim.advance(Duration::ZERO);
-            thread::yield_now();
-        }
+        advance_until(world, || caller.is_finished());
         caller.join().unwrap()
     })
+}
+
+fn advance_until(world: &World, is_done: impl Fn() -> bool) {
+    while !is_done() {
+        world.sim.advance(Duration::ZERO);
+        thread::yield_now();
+    }
 }

@@ -43,6 +43,8 @@ missed! {
     mixed ["StatedSteps"]: step_delay 20;
     mixed ["LongSteps"]: step_finishes 100 long_step_validity 20;
     mixed ["LongSteps", "Partition"]: long_step_keys 100;
+    mixed ["Transfers"]: inner_step 200 step_fits 100 step_acquires 100;
+    mixed ["Schedule"]: period_slack 100;
     mixed ["CleanUps", "Partition"]: cancel_at_margin 40 margin_delay 100;
     mixed ["Revoke"]: revoke_seen 500;
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000;

@@ -1,0 +1,209 @@
+//! Ordinary programs go through a shutdown without splitting their work.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures::future::{join, join3};
+use redlock::backend::memory::MemoryNode;
+use redlock::{AcquireError, CampaignError, Held, LockGroups, Locks, ShutdownReport, StepError};
+
+use crate::world::{Client, HOUR, MS, SECOND, World};
+
+type Failure = Box<dyn std::error::Error>;
+
+/// Counts the effects that have begun, and those that have ended.
+#[derive(Default)]
+struct Effects(AtomicU32, AtomicU32);
+
+impl Effects {
+    async fn in_step(&self, world: &World, held: &Held, time: Duration) -> Result<(), StepError> {
+        let step = held.long_step(60 * SECOND).await?;
+        self.0.fetch_add(1, Relaxed);
+        world.sim.sleep(time).await;
+        self.1.fetch_add(1, Relaxed);
+        step.done();
+        Ok(())
+    }
+
+    fn counts(&self) -> (u32, u32) {
+        (self.0.load(Relaxed), self.1.load(Relaxed))
+    }
+}
+
+/// Runs the program, and begins a shutdown of 20 s after half a second.
+fn deploy<T>(world: &World, client: &Client, program: impl Future<Output = T>) -> (T, ShutdownReport) {
+    let shutdown = async {
+        world.sim.sleep(500 * MS).await;
+        client.locks.shutdown(20 * SECOND).await
+    };
+    world.within(21 * SECOND, join(program, shutdown))
+}
+
+async fn transfer(world: &World, locks: &Locks, outer: &Held, effects: &Effects) -> Result<(), Failure> {
+    let step = outer.long_step(60 * SECOND).await?;
+    for account in ["debit", "credit"] {
+        locks.lock(account).run(|held| async move { effects.in_step(world, &held, SECOND).await }).await??;
+    }
+    step.done();
+    Ok(())
+}
+
+#[test]
+fn transfer_of_a_leader_waits_for_its_second_lock() {
+    let world = &World::new(3);
+    let (client, other) = (world.client(), world.client());
+    let (locks, effects) = (&client.locks, &Effects::default());
+
+    let busy = world.acquire(&other, "credit", 10 * SECOND);
+    let rival = async {
+        world.sim.sleep(5 * SECOND).await;
+        drop(busy);
+    };
+    let leader =
+        locks.election("a").keep_running(|term| async move { transfer(world, locks, &term, effects).await });
+
+    let ((result, ()), report) = deploy(world, &client, join(leader, rival));
+    result.unwrap();
+    assert_eq!((effects.counts(), report.open_guards, report.interrupted), ((2, 2), 0, 0));
+}
+
+#[test]
+fn step_may_take_a_lock_of_another_group() {
+    let world = &World::new(3);
+    let first = world.client().locks;
+    let node = MemoryNode::new("other", world.sim.env());
+    let second = world.within(SECOND, world.builder(&[]).node(node).build()).unwrap();
+    let groups = LockGroups::new([("first", first.clone()), ("second", second.clone())]).unwrap();
+    let (second, effects) = (&second, &Effects::default());
+
+    let work = first.lock("a").run(|held| async move { transfer(world, second, &held, effects).await });
+    let shutdown = async {
+        world.sim.sleep(500 * MS).await;
+        groups.shutdown(20 * SECOND).await
+    };
+
+    let (result, report) = world.within(3 * SECOND, join(work, shutdown));
+    result.unwrap().unwrap();
+    assert_eq!((effects.counts(), report.open_guards), ((2, 2), 0));
+}
+
+#[test]
+fn caller_beside_a_step_is_refused_at_once() {
+    let world = &World::new(3);
+    let client = world.client();
+    let (locks, effects) = (&client.locks, &Effects::default());
+
+    let work = locks.lock("a").run(|held| async move { effects.in_step(world, &held, 5 * SECOND).await });
+    let bystander = async {
+        world.sim.sleep(SECOND).await;
+        (locks.lock("b").acquire().await, locks.election("c").campaign().await)
+    };
+
+    let ((_, (lock, leadership)), _) = deploy(world, &client, join(work, bystander));
+    assert!(matches!(lock, Err(AcquireError::ShutDown)));
+    assert!(matches!(leadership, Err(CampaignError::Acquire(AcquireError::ShutDown))));
+}
+
+#[test]
+fn endless_loop_ends_with_no_step_in_flight() {
+    let world = &World::new(3);
+    let client = world.client();
+    let effects = &Effects::default();
+
+    let billing = client.locks.lock("a").run(|held| async move {
+        loop {
+            if let Err(refusal) = effects.in_step(world, &held, 3 * SECOND).await {
+                return refusal;
+            }
+        }
+    });
+
+    let (refusal, report) = deploy(world, &client, billing);
+    assert_eq!(refusal.unwrap(), StepError::StopRequested);
+    assert_eq!((effects.counts(), report.open_guards, report.interrupted), ((4, 4), 0, 1));
+}
+
+#[test]
+fn leader_finishes_its_inner_step_but_begins_no_other() {
+    let world = &World::new(3);
+    let client = world.client();
+    let (locks, effects) = (&client.locks, &Effects::default());
+    let election = locks.election("a");
+
+    let leader = election.keep_running(|_| async move {
+        let order = locks.lock("order").acquire().await?;
+        loop {
+            effects.in_step(world, &order, 3 * SECOND).await?;
+        }
+        #[expect(unreachable_code, reason = "this names the error")]
+        Ok::<(), Failure>(())
+    });
+    let retirement = async {
+        world.sim.sleep(500 * MS).await;
+        election.retire();
+    };
+
+    world.within(4 * SECOND, join(leader, retirement)).0.unwrap();
+    assert_eq!(effects.counts(), (1, 1));
+}
+
+#[test]
+fn leader_that_listens_may_clean_up_until_a_second_before_the_deadline() {
+    for (logout, interrupted) in [(18 * SECOND, 0), (HOUR, 1)] {
+        let world = &World::new(3);
+        let client = world.client();
+        let started = world.sim.now();
+
+        let leader = client.locks.election("a").keep_running(|term| async move {
+            term.stop_requested().await;
+            world.sim.sleep(logout).await;
+            Ok::<(), Failure>(())
+        });
+
+        let (_, report) = deploy(world, &client, leader);
+        assert_eq!(world.since(started), 500 * MS + logout.min(19 * SECOND));
+        assert_eq!((report.open_guards, report.interrupted), (0, interrupted));
+    }
+}
+
+#[test]
+fn leader_that_only_listens_in_another_task_gets_its_grace() {
+    let world = &World::new(3);
+    let client = world.client();
+    let started = world.sim.now();
+
+    let leader = client.locks.election("a").keep_running(|term| {
+        drop(client.env.run(async move { term.stop_requested().await }));
+        pending::<Result<(), Failure>>()
+    });
+
+    deploy(world, &client, leader).0.unwrap();
+    assert_eq!(world.since(started), 1_500 * MS);
+}
+
+#[test]
+fn leader_with_an_impossible_step_gives_up_after_three_terms() {
+    let world = &World::new(3);
+    let (hopeless, mixed) = (world.client(), world.client());
+    let terms = &AtomicU32::default();
+
+    let gives_up = hopeless.locks.election("a").keep_running(|term| async move {
+        terms.fetch_add(1, Relaxed);
+        term.step(HOUR).map(drop)
+    });
+    let election = mixed.locks.election("b");
+    let goes_on = election.keep_running(|term| async move {
+        term.step(SECOND)?.done();
+        term.step(HOUR).map(drop)
+    });
+    let retirement = async {
+        world.sim.sleep(60 * SECOND).await;
+        election.retire();
+    };
+
+    let (gave_up, went_on, ()) = world.within(61 * SECOND, join3(gives_up, goes_on, retirement));
+    assert!(matches!(gave_up, Err(CampaignError::Step(StepError::TooLong { .. }))), "{gave_up:?}");
+    assert_eq!(terms.load(Relaxed), 3);
+    went_on.unwrap();
+}
