@@ -41,6 +41,11 @@ impl Accounts {
         if is_written { Ok(()) } else { Err(StoreError::StaleToken) }
     }
 
+    /// Whether the key has ever been written.
+    pub async fn exists(&self, key: &str) -> Result<bool, StoreError> {
+        Ok(self.0.eval("return redis.call('HEXISTS', KEYS[1], 'value')", key, ()).await?)
+    }
+
     /// Reads a value without a lock, for display. Never base a write on it.
     pub async fn peek(&self, key: &str) -> Result<i64, StoreError> {
         Ok(self.0.eval("return redis.call('HGET', KEYS[1], 'value') or '0'", key, ()).await?)

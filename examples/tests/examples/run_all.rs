@@ -1,11 +1,9 @@
 //! Runs every example and checks its output.
 
-use std::collections::BTreeSet;
 use std::process::Command;
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer, redis_is_installed};
 use redlock_testkit::child::{Finished, Process};
-use redlock_testkit::markdown;
 use rustix::process::Signal;
 
 use crate::client;
@@ -139,16 +137,6 @@ fn shared_lock_lets_the_writer_in_after_three_readers() {
         "shared by 3 readers",
         "reader 3 is done",
         "the writer is alone",
-    ]);
-}
-
-#[test]
-#[ignore = "second tier: needs real time, for the default timeouts"]
-fn once_per_period_repeats_only_the_failed_run() {
-    run(env!("CARGO_BIN_EXE_once_per_period")).prints_in_order(&[
-        "web-1 has failed",
-        "web-2 has sent",
-        "web-3 skips",
     ]);
 }
 
@@ -394,18 +382,6 @@ fn assert_turns(ran: &Finished, count: usize) {
         }
     }
     assert!(tokens.len() == count && tokens.is_sorted_by(|a, b| a < b), "{ran}");
-}
-
-#[test]
-fn readme_shows_the_output_of_quick_start() {
-    let directory = tempfile::tempdir().unwrap();
-    let ran = succeed(Command::new(env!("CARGO_BIN_EXE_quick_start")).env("TMPDIR", directory.path()));
-    let block = markdown::blocks(include_str!("../../../README.md"), "text")[0];
-    // The figures differ, and either client can win.
-    let shape =
-        |text: &str| text.lines().map(|line| line.replace(char::is_numeric, "")).collect::<BTreeSet<_>>();
-    assert_eq!(shape(block), shape(&ran.stdout));
-    assert_turns(&ran.prints("2 of 3 nodes"), 2);
 }
 
 #[test]

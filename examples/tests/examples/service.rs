@@ -14,10 +14,13 @@ use rustix::process::Signal;
 
 use crate::client;
 
+mod deploy;
+
 /// The nodes of the locks, and the Redis that has the accounts.
 struct Stage {
     nodes: RedisFleet,
     accounts: RedisServer,
+    mail_server: Option<String>,
 }
 
 impl Stage {
@@ -25,7 +28,7 @@ impl Stage {
         let nodes = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
         // Nobody holds a lock on new servers.
         drop(client(&nodes.urls()).init_blocking().unwrap());
-        Self { nodes, accounts: RedisServer::start().unwrap() }
+        Self { nodes, accounts: RedisServer::start().unwrap(), mail_server: None }
     }
 
     fn start_instance(&self) -> Instance {
@@ -37,7 +40,9 @@ impl Stage {
             Command::new(env!("CARGO_BIN_EXE_service"))
                 .env("REDLOCK_NODES", self.nodes.urls().join(","))
                 .env("ACCOUNTS", accounts)
-                .env("LISTEN", "127.0.0.1:0"),
+                .env("LISTEN", "127.0.0.1:0")
+                .env_remove("MAIL_SERVER")
+                .envs(self.mail_server.iter().map(|address| ("MAIL_SERVER", address))),
         );
         let address = loop {
             let line = process.try_line().unwrap().unwrap();
@@ -134,7 +139,7 @@ fn two_instances_lose_no_money_and_leave_no_lock() {
     let [first, second] = instances.map(Instance::stop);
     let output = first + &second;
     assert_eq!(output.matches("stopped; locks that others must wait for: 0").count(), 2, "{output}");
-    assert_eq!(output.matches("the report of day ").count(), 1, "{output}");
+    assert_eq!(output.matches("mail: daily report").count(), 1, "{output}");
     assert_eq!(stage.nodes.lock_keys().unwrap(), [const { Vec::<String>::new() }; 3], "keys left behind");
 }
 
@@ -239,12 +244,13 @@ fn late_write_creates_no_money() {
 }
 
 /// Starts an instance, and a transfer of a whole balance. Returns once its write is held up in the
-/// network.
-fn begin_transfer(stage: &Stage) -> (Arc<Network>, Instance, TcpStream) {
+/// network. `prepare` runs before the transfer.
+fn begin_transfer(stage: &Stage, prepare: impl FnOnce()) -> (Arc<Network>, Instance, TcpStream) {
     stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
     let network = Arc::new(Network::start(&[stage.accounts.address()], 1).unwrap());
     let write = hold_writes(&network, 0);
     let instance = stage.start_instance_on(&format!("redis://{}", network.proxy(0, 0).reached_at()));
+    prepare();
     let caller = instance.send("POST", "/transfer?from=1&to=2&amount=100", "");
     write.recv_timeout(LIMIT).unwrap();
     (network, instance, caller)
@@ -254,7 +260,7 @@ fn begin_transfer(stage: &Stage) -> (Arc<Network>, Instance, TcpStream) {
 fn write_keeps_its_locks_through_a_hang_up_and_a_shutdown() {
     let stage = Stage::new();
     let second = stage.start_instance();
-    let (network, first, mut caller) = begin_transfer(&stage);
+    let (network, first, mut caller) = begin_transfer(&stage, || {});
     caller.shutdown(Shutdown::Write).unwrap();
     assert_eq!(caller.read(&mut [0]).unwrap(), 0, "the server drops the handler with the connection");
     first.process.signal(Signal::TERM);
@@ -274,7 +280,7 @@ fn write_keeps_its_locks_through_a_hang_up_and_a_shutdown() {
 #[test]
 fn write_without_a_reply_keeps_its_locks() {
     let stage = Stage::new();
-    let (network, instance, caller) = begin_transfer(&stage);
+    let (network, instance, caller) = begin_transfer(&stage, || {});
     network.proxy(0, 0).reset();
     let reply = std::io::read_to_string(caller).unwrap();
     assert!(reply.starts_with("HTTP/1.1 500") && reply.contains("the outcome is unknown"), "{reply}");

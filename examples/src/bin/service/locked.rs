@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use redlock::{LockGuard, Step};
 
 use crate::transfer::TransferError;
 
-/// How long a request waits for its work.
-const WORK_LIMIT: Duration = Duration::from_secs(8);
-/// The longest time until the work's last write lands. It is a third of the TTL.
+/// How long the service waits for the work of a step.
+pub(crate) const WORK_LIMIT: Duration = Duration::from_secs(8);
+/// The longest time until the work's last write lands.
 pub(crate) const STEP: Duration = Duration::from_secs(10);
 
 /// The server drops a handler when its caller hangs up, perhaps while a write is on its way. The
@@ -17,7 +18,7 @@ pub(crate) async fn in_step<T>(
     guards: &[LockGuard],
     work: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, TransferError> {
-    let steps = guards.iter().map(|guard| guard.step(STEP)).collect::<Result<Vec<_>, _>>()?;
+    let steps = try_join_all(guards.iter().map(|guard| guard.long_step(STEP))).await?;
     let result =
         tokio::time::timeout(WORK_LIMIT, work).await.map_err(|late| TransferError::Unknown(late.into()))?;
 

@@ -1,8 +1,13 @@
-//! A service with several instances. It transfers money between accounts, writes one report a day,
-//! has metrics, and leaves no lock behind when it is stopped.
+//! A service with several instances, which a deploy can stop at any time without repeating, splitting
+//! or skipping work.
+//!
+//! * `transfer.rs` moves money while it holds the locks of both accounts.
+//! * `welcome.rs` is the work of the leader, which sends a mail to each new customer.
+//! * `report.rs` is a job that one instance runs each day.
 //!
 //! ```sh
 //! LISTEN=127.0.0.1:8080 cargo run -p redlock-examples --bin service
+//! curl -X PUT --data 100 http://127.0.0.1:8080/accounts/1
 //! curl -X POST 'http://127.0.0.1:8080/transfer?from=1&to=2&amount=5'
 //! curl http://127.0.0.1:8080/accounts/2
 //! curl http://127.0.0.1:8080/metrics
@@ -10,15 +15,16 @@
 //! ```
 //!
 //! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis
-//! with the accounts: `redis://HOST:PORT`.
+//! with the accounts: `redis://HOST:PORT`. Mails are printed, unless `MAIL_SERVER` is set.
 
 mod http;
 mod locked;
+mod mail;
 mod report;
 mod transfer;
+mod welcome;
 
 use std::env;
-use std::time::Duration;
 
 use anyhow::Context;
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -27,6 +33,7 @@ use redlock_examples::Nodes;
 use redlock_examples::fencing::redis::Accounts;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
 
 use http::Service;
 
@@ -37,8 +44,7 @@ async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(3)?;
     // An instance that starts during an outage waits for the nodes. `/can-lock` says when it has
     // them.
-    let locks =
-        Locks::builder().nodes(nodes.urls()).ttl(3 * locked::STEP).start_without_quorum().build().await?;
+    let locks = Locks::builder().nodes(nodes.urls()).start_without_quorum().build().await?;
 
     let url = env::var("ACCOUNTS").ok().or_else(|| nodes.urls().first().cloned());
     let accounts = Accounts::connect(&url.context("there is no node")?).await?;
@@ -56,16 +62,21 @@ async fn main() -> anyhow::Result<()> {
         }
     };
 
-    // Current requests are completed before the service stops.
-    let server = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop);
-    tokio::select! {
-        served = server => served?,
-        never = report::every_day(&locks, &accounts) => never,
-    }
+    // As tasks, these keep running during the shutdown, so that they can finish their steps.
+    let mut jobs = JoinSet::new();
+    jobs.spawn(welcome::campaign(locks.clone(), accounts.clone()));
+    jobs.spawn(report::every_day(locks.clone(), accounts));
 
-    // This waits for the steps of callers that have hung up, and sends the releases that are still
-    // due.
-    let left = locks.shutdown(locked::STEP + Duration::from_secs(5)).await;
+    // Current requests are completed first, because they could not acquire locks during the
+    // shutdown. A job ends early only if it can never work.
+    let server = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop);
+    let result = tokio::select! {
+        served = server => served.context("the server has failed"),
+        Some(ended) = jobs.join_next() => ended.unwrap_or_else(|panic| Err(panic.into())),
+    };
+
+    // This waits for the steps of the jobs, and for those of callers that have hung up.
+    let left = locks.shutdown(2 * locked::STEP).await;
     println!("stopped; locks that others must wait for: {}", left.open_guards + left.unsettled);
-    Ok(())
+    result
 }
