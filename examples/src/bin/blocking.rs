@@ -39,7 +39,7 @@ fn work(locks: &Locks, worker: u32) -> anyhow::Result<()> {
     let guard = locks.lock("printer").wait_at_most(Duration::from_secs(30)).acquire()?;
 
     // Nothing can cancel a thread, so it starts its work only if the lock outlasts it.
-    let step = guard.step(Duration::from_secs(2))?;
+    let step = guard.long_step_blocking(Duration::from_secs(2))?;
     println!("worker {worker}: begins, valid for {:.1?}", guard.remaining());
     thread::sleep(Duration::from_millis(20));
     println!("worker {worker}: ends");

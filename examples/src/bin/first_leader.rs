@@ -7,29 +7,34 @@
 use std::time::Duration;
 
 use redlock::{Locks, Term};
-use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let urls = std::env::var("REDLOCK_NODES")?;
     let locks = Locks::builder().nodes(urls.split(',')).build().await?;
-    let mut terminate = signal(SignalKind::terminate())?;
 
     let election = locks.election("scheduler");
-    let mut leader = std::pin::pin!(election.keep_running(lead));
-    tokio::select! {
-        result = &mut leader => return Ok(result?),
-        _ = terminate.recv() => {}
-    }
+    until_sigterm(&locks, async { Ok(election.keep_running(lead).await?) }).await
+}
 
-    // Keep polling the election, so that the leader can finish its step.
-    let (result, _) = tokio::join!(leader, locks.shutdown(Duration::from_secs(10)));
-    Ok(result?)
+async fn until_sigterm(locks: &Locks, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    let timeout = Duration::from_secs(20);
+
+    let mut work = std::pin::pin!(work);
+    tokio::select! {
+        result = &mut work => {
+            locks.shutdown(timeout).await;
+            result
+        }
+        // Keep polling the work, so that it can finish its step.
+        _ = terminate.recv() => tokio::join!(work, locks.shutdown(timeout)).0,
+    }
 }
 
 async fn lead(term: Term) -> anyhow::Result<()> {
     loop {
-        let step = term.step(Duration::from_secs(4))?;
+        let step = term.long_step(Duration::from_secs(4)).await?;
         println!("starting a job in epoch {}", term.epoch());
         tokio::time::sleep(Duration::from_secs(1)).await;
         println!("finished it");

@@ -50,7 +50,7 @@ async fn lead(name: &str, term: Term) -> anyhow::Result<()> {
             // This is optional. Work that does not stop by itself is cancelled.
             reason = term.stop_requested() => break reason,
             _ = ticks.tick() => {
-                let Ok(step) = term.step(Duration::from_secs(1)) else { continue };
+                let Ok(step) = term.long_step(Duration::from_secs(1)).await else { continue };
                 // The leader works here. It fences reads and writes by `term.epoch()`: see
                 // `fenced_postgres`.
                 step.done();

@@ -28,7 +28,7 @@ async fn main() -> anyhow::Result<()> {
 
     // The guard renews the lock, but the nodes may become unreachable. A step starts only if the
     // lock outlasts it even then.
-    let step = guard.step(Duration::from_secs(2))?;
+    let step = guard.long_step(Duration::from_secs(2)).await?;
     println!("valid for another {:.1?}", guard.remaining());
     step.done();
 

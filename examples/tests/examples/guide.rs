@@ -21,6 +21,7 @@ mod round_trips;
 mod shards;
 mod spawned_work;
 mod stampede;
+mod steps;
 mod without_server;
 
 const SOURCES: &str = concat!(
@@ -38,6 +39,7 @@ const SOURCES: &str = concat!(
     include_str!("guide/results.rs"),
     include_str!("guide/spawned_work.rs"),
     include_str!("guide/stampede.rs"),
+    include_str!("guide/steps.rs"),
     include_str!("guide/without_server.rs"),
     include_str!("guide/readme.rs"),
 );

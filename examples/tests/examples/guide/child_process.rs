@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::{self, Command};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use redlock::testing::servers::RedisFleet;
 use redlock::{Locks, RunError};
+use redlock_testkit::child::Process;
 use redlock_testkit::support::{self, LIMIT, SHORT_TTL};
 use tokio::time::{sleep, timeout};
 
@@ -23,7 +25,7 @@ async fn back_up(locks: &Locks, script: &str) -> Result<()> {
 
         // Kills the whole group when the script has ended, or the work is cancelled.
         let mut group = scopeguard::guard(child, |mut child| drop(child.start_kill()));
-        let status = group.wait().await?;
+        let status = group.inner_mut().wait().await?; // As pid 1, `group.wait()` would wait for orphans too.
         drop(group);
 
         step.done();
@@ -98,4 +100,25 @@ async fn failed_script_leaves_no_process_and_frees_the_lock() -> Result<()> {
 
     death_of(pid_in(&file).await?).await?;
     timeout(LIMIT, back_up(&locks, "true")).await?
+}
+
+/// In a container without an init, the program inherits the processes that a script leaves behind.
+#[tokio::test]
+async fn pid_1_does_not_wait_for_a_background_process() -> Result<()> {
+    if process::id() != 1 {
+        let test = redlock_testkit::this_test();
+        let mut namespace = Command::new("unshare");
+        namespace.args(["--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+        namespace.arg(test.get_program()).args(test.get_args());
+        Process::start(namespace).finish().exits(0).prints(" 1 passed;");
+        return Ok(());
+    }
+
+    let locks = Locks::builder().memory().build().await?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("pid");
+    let script = format!("{} & until [ -s {} ]; do sleep 0.01; done", sleeper(&file), quoted(&file));
+
+    timeout(LIMIT, back_up(&locks, &script)).await.context("the recipe waits for the orphan")??;
+    death_of(pid_in(&file).await?).await
 }

@@ -26,7 +26,7 @@ async fn cleans_up(event: Event, needed: Duration) -> Result<bool> {
 
     let limit = Duration::from_secs(9);
     let ttl = Duration::from_secs(24);
-    let election = locks.election("scheduler").ttl(ttl).stop_margin(limit).grace(limit);
+    let election = locks.election("scheduler").ttl(ttl).stop_margin(limit);
     assert_eq!((limit, ttl), (CLEAN_UP * 3 / 2, CLEAN_UP * 4));
 
     let is_done = &AtomicBool::new(false);

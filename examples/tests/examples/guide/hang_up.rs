@@ -22,7 +22,7 @@ async fn handler(locks: &Locks, payment_time: Duration) -> Result<Instant> {
 
 async fn pay_under_lock<T>(locks: &Locks, pay: impl AsyncFnOnce() -> Result<T>) -> Result<T> {
     let guard = locks.lock("order:7").wait_at_most(Duration::from_secs(5)).acquire().await?;
-    let step = guard.step(Duration::from_secs(3))?; // A payment lands within 3 s, or never.
+    let step = guard.long_step(Duration::from_secs(3)).await?; // A payment lands within 3 s, or never.
     let receipt = tokio::time::timeout(Duration::from_secs(2), pay()).await??;
     step.done();
     guard.finish().await;

@@ -156,21 +156,20 @@ async fn readers_exclude_a_writer() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_job_runs_once_per_period() -> Result<()> {
+async fn a_step_keeps_the_lock_beyond_its_ttl() -> Result<()> {
     let (_servers, locks) = fresh_redis().await?;
-    let sent = Cell::new(0);
-    let send_report = async || {
-        sent.set(sent.get() + 1);
-        anyhow::Ok(())
+    let order = "order:7";
+    let pay_and_record = async |order| {
+        let view = locks.look(order).await?;
+        let remaining = view.holder().and_then(|holding| holding.remaining).context("the lock is free")?;
+        ensure!(remaining > Duration::from_secs(10), "{remaining:?}");
+        Ok(())
     };
-    for _ in 0..3 {
-        let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600));
-        if let Some(guard) = nightly.try_acquire().await? {
-            send_report().await?;
-            guard.finish().await;
-        }
-    }
-    assert_eq!(sent.get(), 1);
+
+    let guard = locks.lock(order).acquire().await?;
+    let step = guard.long_step(Duration::from_secs(30)).await?; // The worst case, including late effects.
+    pay_and_record(order).await?;
+    step.done();
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The recipes for blocking work, and for state that lasts across terms.
+//! Blocking work under `run`, a leader and a guard, and the recipe for state that lasts across terms.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::try_join_all;
 use redlock::testing::servers::RedisFleet;
-use redlock::{FencingToken, Locks, RunError};
+use redlock::{FencingToken, Locks, RunError, StepError};
 use redlock_testkit::support::{self, SHORT_TTL};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -19,7 +19,7 @@ async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + '
     let queue = locks.lock("queue").run(|held| async move {
         let consumer = tokio::task::spawn_blocking(move || -> anyhow::Result<()> {
             loop {
-                let step = held.step(Duration::from_secs(1))?; // Fails once `run` has ended.
+                let step = held.long_step_blocking(Duration::from_secs(1))?; // Fails once `run` has ended.
                 consume_next()?; // Must return in time, even if the queue is empty.
                 step.done();
             }
@@ -32,7 +32,7 @@ async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + '
 
 async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result<()> {
     loop {
-        let step = term.step(Duration::from_secs(1))?;
+        let step = term.long_step(Duration::from_secs(1)).await?;
         let store = store.clone();
         let job = tokio::task::spawn_blocking(move || {
             store.compact()?;
@@ -50,7 +50,7 @@ pub(super) fn back_up<F>(
 ) -> Result<()> {
     let guard = locks.lock("backup").acquire()?;
     for file in files {
-        let step = guard.step(Duration::from_secs(2))?; // The worst case, including effects that land late.
+        let step = guard.long_step_blocking(Duration::from_secs(2))?;
         copy(file)?;
         step.done();
     }
@@ -204,6 +204,25 @@ async fn shutdown_keeps_the_lock_until_the_step_has_ended() -> Result<()> {
         program.assert_ends_without_another_step().await
     })
     .await
+}
+
+#[tokio::test]
+async fn shutdown_ends_the_loop_of_a_thread() -> Result<()> {
+    let locks = Locks::builder().memory().build().await?;
+    let (sender, mut consumed) = mpsc::unbounded_channel();
+    let consume_next = move || {
+        std::thread::sleep(Duration::from_millis(10));
+        Ok(sender.send(())?)
+    };
+    let stop = async {
+        consumed.recv().await;
+        locks.shutdown(Duration::from_secs(1)).await
+    };
+
+    let both = async { tokio::join!(consume(&locks, consume_next), stop) };
+    let (result, _) = tokio::time::timeout(TIMEOUT, both).await?;
+    assert_eq!(result.unwrap_err().downcast::<StepError>()?, StepError::StopRequested);
+    Ok(())
 }
 
 #[tokio::test]
