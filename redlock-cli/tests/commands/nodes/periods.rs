@@ -140,7 +140,10 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     for code in [75, 0] {
         change(&both, "1", &["remove", &fleet.server(0).address()]).exits(code);
     }
-    assert!(!runs(admin(memcached.url(), 2), "billing", "a job"));
+
+    // No job starts on a single memcached, but a query finds the record.
+    let locks = admin(memcached.url(), 2).prefix("billing").build_blocking().unwrap();
+    assert!(locks.period("a job").unwrap().is_some());
 
     let other = MemcachedServer::start().unwrap();
     change(&[memcached.url()], "2", &["add", &other.url()])

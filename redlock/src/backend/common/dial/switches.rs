@@ -20,6 +20,10 @@ use crate::telemetry::Link;
 const SWITCHED: &str = "new connections to this address lead to another server, while the old one still runs and \
                         may grant locks to other clients; stop the old server, or make it a replica";
 
+/// A planned failover demotes the old master soon after the switch. Holders that learn of that in
+/// time keep their locks.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+
 /// Compares the server of an open connection with the one that a new connection reaches.
 pub(crate) trait Route: Sync {
     /// Whether another server replies at the connection's address, while the old one still does.
@@ -42,29 +46,54 @@ impl<S> Watched<'_, S> {
     /// switch is detected.
     ///
     /// After a switch the node is disconnected, but this returns only once the old server has
-    /// stopped, or the address leads to it again.
+    /// stopped.
     pub(crate) async fn serve(
         self,
         route: Option<&dyn Route>,
-        serve: impl Future<Output = Failure> + Unpin,
+        mut serve: impl Future<Output = Failure> + Unpin,
     ) -> Failure {
-        let up = self.telemetry.up();
         let Some((route, interval)) = route.zip(self.dialer.access.identify_interval) else {
+            let _up = self.telemetry.up();
             return serve.await;
         };
-        if let Either::Left((failure, _)) = select(serve, pin!(self.until_switched(route, interval))).await {
-            return failure;
-        }
 
-        let failure = Failure::new(NodeErrorKind::Unreachable, SWITCHED);
-        drop(up);
-        self.state.set(ConnectionState::Disconnected(failure.clone()));
-        self.telemetry.failed(SWITCHED);
+        loop {
+            let up = self.telemetry.up();
+            if let Either::Left((failure, _)) =
+                select(&mut serve, pin!(self.until_switched(route, interval))).await
+            {
+                return failure;
+            }
+            drop(up);
 
-        while route.is_old_server_running().await && route.is_switched().await != Ok(false) {
-            sleep(&*self.dialer.env, interval).await;
+            let session = self.state.now().session().cloned();
+            let failure = Failure::new(NodeErrorKind::Unreachable, SWITCHED);
+            self.state.set(ConnectionState::Disconnected(failure.clone()));
+            self.telemetry.failed(SWITCHED);
+
+            // Go on with the open connection. A proxy that leads to both servers in turn could give a
+            // new one to the other server.
+            match session {
+                Some(session) if self.has_switched_back(route, interval).await => {
+                    self.state.set(ConnectionState::Connected(session));
+                }
+                _ => return failure,
+            }
         }
-        failure
+    }
+
+    /// Waits until the address leads to the old server again, or that server has stopped.
+    async fn has_switched_back(&self, route: &dyn Route, interval: Duration) -> bool {
+        let mut pause = FIRST_PAUSE.min(interval);
+        while route.is_old_server_running().await {
+            if route.is_switched().await == Ok(false) {
+                return true;
+            }
+
+            sleep(&*self.dialer.env, pause).await;
+            pause = (2 * pause).min(interval);
+        }
+        false
     }
 
     /// Only asks while the server may have a lock of this client.

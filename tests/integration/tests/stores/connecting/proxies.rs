@@ -111,6 +111,27 @@ fn client_returns_to_the_old_server_when_the_proxy_does() {
 }
 
 #[test]
+fn holder_stays_on_the_old_server_while_the_proxy_leads_to_both_in_turn() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let connections = Arc::new(AtomicUsize::new(0));
+    let targets = Arc::new(Mutex::new(vec![old.address()]));
+
+    let shared = (Arc::clone(&targets), Arc::clone(&connections));
+    let address = router(move || {
+        let (targets, connections) = shared;
+        let targets = targets.lock().unwrap();
+        targets[connections.fetch_add(1, SeqCst) % targets.len()].clone()
+    });
+    let builder = client(&format!("redis://{address}")).restart_guard(true).ttl(SHORT_TTL).max_ttl(SHORT_TTL);
+    let _holder = holder(builder);
+
+    targets.lock().unwrap().push(new.address());
+    let before = connections.load(SeqCst);
+    eventually("the client has met both servers twice", || connections.load(SeqCst) >= before + 5);
+    assert_eq!(new.command(&["DBSIZE"]).unwrap().integer(), Some(0));
+}
+
+#[test]
 fn moved_name_is_no_switched_proxy() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
     let resolver = Resolver::new(&[&old.address()]);

@@ -36,9 +36,18 @@ pub(super) struct Witness<A> {
     pub(super) master: A,
     /// When it was asked for its first reply.
     known_since: Instant,
+    /// When it was asked for a reply in an earlier round than its latest one.
+    asked_before: Option<Instant>,
     asked_at: Instant,
     /// The replicas that it last listed for that master, and when it was asked for them.
     pub(super) replicas: Option<(Vec<A>, Instant)>,
+}
+
+impl<A> Witness<A> {
+    /// When it was last asked before this round.
+    fn asked_before(&self, round_at: Instant) -> Option<Instant> {
+        if self.asked_at < round_at { Some(self.asked_at) } else { self.asked_before }
+    }
 }
 
 /// The sentinels that have replied, and their total number.
@@ -75,10 +84,20 @@ impl<A: PartialEq> Census<A> {
 
         let earlier = position.map(|position| self.witnesses.remove(position));
         let known_since = earlier.as_ref().map_or(asked_at, |witness| witness.known_since);
+        let asked_before = earlier.as_ref().and_then(|witness| witness.asked_before(asked_at));
         let is_listed = is_listed || earlier.as_ref().is_some_and(|witness| witness.is_listed);
         let earlier = earlier.filter(|witness| witness.master == master).and_then(|witness| witness.replicas);
         let replicas = replicas.map(|replicas| (replicas, asked_at)).or(earlier);
-        self.witnesses.push(Witness { id, is_listed, group_size, master, known_since, asked_at, replicas });
+        self.witnesses.push(Witness {
+            id,
+            is_listed,
+            group_size,
+            master,
+            known_since,
+            asked_before,
+            asked_at,
+            replicas,
+        });
 
         if group_size >= self.reported {
             self.reported = group_size;
@@ -124,11 +143,18 @@ impl<A: PartialEq> Census<A> {
         latest_overlap(listed.map(|witness| (witness.known_since, witness.asked_at)), count)
     }
 
-    /// Whether the reported number covers the whole list, and the other sentinels that were asked
-    /// from `since` on.
+    /// Whether each sentinel that was asked from `since` on counts the whole list, and the others
+    /// that have replied. A slow one may still reply in the latest round, so this needs two rounds.
     pub(super) fn counts_all_listed(&self, since: Instant) -> bool {
-        let others = self.witnesses.iter().filter(|witness| !witness.is_listed && witness.asked_at >= since);
-        self.listed.saturating_add(others.count()) <= self.reported
+        let recent = || self.witnesses.iter().filter(|witness| witness.asked_at >= since);
+        let others = || recent().filter(|witness| !witness.is_listed);
+        if !others().any(|witness| witness.asked_before >= Some(since)) {
+            return false;
+        }
+
+        let mut sizes = recent().map(|witness| witness.group_size).filter(|&size| size > 0);
+        let needed = self.listed.saturating_add(others().count());
+        needed <= self.reported && sizes.all(|size| needed <= size)
     }
 
     /// Whether a sentinel outside the client's own list has replied.

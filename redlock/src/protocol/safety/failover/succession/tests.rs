@@ -100,7 +100,9 @@ fn marker_needs_most_listed_sentinels_while_a_former_master_may_be_running() {
     let may_get_marker = |client: &Succession<u8>| client.may_get_marker(&Protections::default());
     let mut client = Succession::default();
     client.connect(vec![OLD], 2, at(0));
-    (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[101], 0));
+    for millis in [0, 5] {
+        (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[101], millis));
+    }
     assert!(!may_get_marker(&client));
 
     client.listed(&listing(10, &[]), 0);
@@ -128,11 +130,14 @@ fn master_without_any_replica_needs_most_listed_sentinels_for_a_marker() {
     assert!(!client.may_get_marker(&Protections::default()));
 }
 
-#[test]
-fn sentinels_that_have_forgotten_a_listed_one_allow_no_marker() {
-    for (group_size, may_get_marker) in [(3, true), (2, false)] {
-        let mut client = Succession::default();
-        let name = |client: &mut Succession<u8>, sentinel: u8, millis| {
+/// Whether a new master may get a marker after these rounds, each with its time, the size of the
+/// group and the sentinels that reply. Sentinels 0 and 1 are listed, and the master is chosen at 10.
+fn may_get_marker_after(rounds: &[(u64, usize, &[u8])]) -> bool {
+    let mut client = Succession::default();
+    client.connect(vec![OLD], 2, at(10));
+
+    for &(millis, group_size, sentinels) in rounds {
+        for &sentinel in sentinels {
             client.record_naming(Naming {
                 sentinel: sentinel.to_string(),
                 is_listed: sentinel < 2,
@@ -141,16 +146,32 @@ fn sentinels_that_have_forgotten_a_listed_one_allow_no_marker() {
                 replicas: Some(vec![101]),
                 asked_at: at(millis),
             });
-        };
-
-        // The unlisted sentinel had another id before its restart.
-        name(&mut client, 3, 0);
-        client.connect(vec![OLD], 2, at(10));
-        (1..3).for_each(|sentinel| name(&mut client, sentinel, 10));
-        client.listed(&listing(20, &[(101, 0)]), 0);
-
-        assert_eq!(client.may_get_marker(&Protections::default()), may_get_marker, "{group_size}");
+        }
     }
+
+    client.listed(&listing(30, &[(101, 0)]), 0);
+    client.may_get_marker(&Protections::default())
+}
+
+#[test]
+fn sentinels_that_have_forgotten_a_listed_one_allow_no_marker() {
+    for (group_size, may_get_marker) in [(3, true), (2, false)] {
+        // The unlisted sentinel had another id before its restart, and the group had three members.
+        let rounds = [(0, 3, &[3][..]), (10, group_size, &[1, 2]), (20, group_size, &[1, 2])];
+        assert_eq!(may_get_marker_after(&rounds), may_get_marker, "{group_size}");
+    }
+}
+
+#[test]
+fn sentinels_are_counted_only_after_a_whole_round() {
+    assert!(!may_get_marker_after(&[(9, 4, &[1, 2, 3]), (10, 4, &[1, 2, 3, 3])]));
+    assert!(!may_get_marker_after(&[(10, 4, &[1, 2, 3, 4]), (20, 4, &[1, 2, 3])]));
+    assert!(may_get_marker_after(&[(10, 4, &[1, 2, 3]), (20, 4, &[1, 2, 3, 2, 3])]));
+}
+
+#[test]
+fn sentinel_that_does_not_report_its_group_prevents_no_marker() {
+    assert!(may_get_marker_after(&[(10, 3, &[1, 2]), (20, 0, &[2])]));
 }
 
 #[test]
