@@ -322,6 +322,10 @@ impl Held {
         self.record_success(self.remaining() / 2).await
     }
 
+    pub(super) fn has_given_period_back(&self) -> bool {
+        period::is_given_back(self.starts.as_deref().unwrap_or_default())
+    }
+
     /// As [`mark_succeeded`](Held::mark_succeeded). Repeats a failed write for up to `patience`.
     pub(super) async fn record_success(&self, patience: Duration) -> Result<(), PeriodError> {
         period::mark_succeeded(self.starts.as_deref().unwrap_or_default(), patience).await

@@ -1,9 +1,9 @@
-//! Remembers which tasks are in a step of a guard, so that a shutdown lets them take further locks.
-//! A step under `run` needs no entry, because its `run` is known while that polls it.
+//! Remembers which tasks are in a step of a guard, so that a shutdown lets them finish it. A step
+//! under `run` needs no entry, because its `run` is known while that polls it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock, Weak};
 use std::thread::ThreadId;
 
 use foldhash::fast::RandomState;
@@ -25,28 +25,56 @@ impl Caller {
     }
 }
 
-/// The stated ends of each caller's steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OpenStep {
+    /// The address of its lease, which tells the caller's locks apart.
+    pub(crate) lease: usize,
+    pub(crate) stated_end: Instant,
+    /// Whether a shutdown has admitted it only as a part of another step.
+    pub(crate) is_late: bool,
+}
+
 #[derive(Debug, Default)]
-pub(crate) struct OpenSteps(Mutex<HashMap<Caller, SmallVec<Instant, 2>, RandomState>>);
+pub(crate) struct OpenSteps {
+    by_caller: Mutex<HashMap<Caller, SmallVec<OpenStep, 2>, RandomState>>,
+    /// Set by a shutdown, to the steps of all clients that shut down together.
+    group: OnceLock<Vec<Weak<Self>>>,
+}
 
 impl OpenSteps {
-    pub(crate) fn add(&self, caller: Caller, stated_end: Instant) {
-        lock(&self.0).entry(caller).or_default().push(stated_end);
+    pub(crate) fn add(&self, caller: Caller, step: OpenStep) {
+        lock(&self.by_caller).entry(caller).or_default().push(step);
     }
 
-    pub(crate) fn remove(&self, caller: Caller, stated_end: Instant) {
-        let mut callers = lock(&self.0);
-        let Entry::Occupied(mut ends) = callers.entry(caller) else { return };
-        let Some(index) = ends.get().iter().position(|&end| end == stated_end) else { return };
+    pub(crate) fn remove(&self, caller: Caller, step: OpenStep) {
+        let mut callers = lock(&self.by_caller);
+        let Entry::Occupied(mut steps) = callers.entry(caller) else { return };
+        let Some(index) = steps.get().iter().position(|&open| open == step) else { return };
 
-        ends.get_mut().swap_remove(index);
-        if ends.get().is_empty() {
-            ends.remove();
+        steps.get_mut().swap_remove(index);
+        if steps.get().is_empty() {
+            steps.remove();
         }
     }
 
-    /// The latest stated end of this caller's steps.
-    pub(crate) fn end_for(&self, caller: Caller) -> Option<Instant> {
-        lock(&self.0).get(&caller)?.iter().copied().max()
+    pub(crate) fn begin_shutdown(&self, group: impl Iterator<Item = Weak<Self>>) {
+        self.group.get_or_init(|| group.collect());
+    }
+
+    pub(crate) fn is_shut_down(&self) -> bool {
+        self.group.get().is_some()
+    }
+
+    /// The latest stated end of those steps of the current caller that `count`, in the whole group.
+    /// `None` before a shutdown.
+    pub(crate) fn end_in_shutdown(&self, counts: impl Fn(&OpenStep) -> bool) -> Option<Instant> {
+        let group = self.group.get()?;
+        let caller = Caller::current();
+
+        let end_in = |client: &Self| {
+            let callers = lock(&client.by_caller);
+            callers.get(&caller)?.iter().filter(|step| counts(step)).map(|step| step.stated_end).max()
+        };
+        group.iter().filter_map(|client| end_in(&*client.upgrade()?)).max()
     }
 }

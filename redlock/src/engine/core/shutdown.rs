@@ -1,7 +1,7 @@
 //! Shuts a client down: first only running steps may acquire, and then nobody.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -10,7 +10,6 @@ use tokio::sync::Notify;
 use super::ClientState;
 use crate::engine::deadline::before;
 use crate::engine::hold::open_tickets::OpenTickets;
-use crate::engine::open_steps::{Caller, OpenSteps};
 use crate::id::Instant;
 use crate::protocol::safety::stop::Drain;
 use crate::telemetry::log;
@@ -23,9 +22,6 @@ pub(super) struct Closing {
     is_closed_for_steps: AtomicBool,
     /// Wakes the waiting acquisitions when one of those flags is set.
     changed: Notify,
-    /// Set by a shutdown, to the open steps of all clients that shut down together. Replacing the
-    /// default `Locks` closes it without a shutdown, so that its leaders continue.
-    steps: OnceLock<Vec<Arc<OpenSteps>>>,
     /// Counts the shutdowns in progress. Each holds a clone of this `Arc` while it waits.
     drains: Arc<()>,
 }
@@ -63,15 +59,15 @@ impl ClientState {
     /// Withdraws all waiters, and releases every lease that has not been delivered to a caller.
     /// Callers in a step then begin again.
     fn begin_drain(&self, drain: Drain, group: &[&Self]) {
-        // Do this before closing, so that callers can tell why the locks were closed.
-        self.closing
-            .steps
-            .get_or_init(|| group.iter().map(|one| Arc::clone(&one.driver.open_steps)).collect());
+        // Do this before closing. Callers can then tell why the locks were closed, and the next lease
+        // of a step is not taken for one from before the shutdown.
+        self.driver.open_steps.begin_shutdown(group.iter().map(|one| Arc::downgrade(&one.driver.open_steps)));
+        let earlier_leases = self.open_leases.begin_drain(drain);
         self.closing.is_closed.store(true, Ordering::SeqCst);
         self.announce_closing();
 
         // The leases come first, because they show which tickets belong to holders.
-        self.open_leases.begin_drain(drain, &self.renewal);
+        earlier_leases.drain(drain, &self.renewal);
         self.open_tickets.shut_down();
         self.local_queues.shut_down();
     }
@@ -92,9 +88,10 @@ impl ClientState {
         }
     }
 
-    /// Whether [`drain`](Self::drain) was ever called.
+    /// Whether [`drain`](Self::drain) was ever called. Replacing the default `Locks` closes it without
+    /// a shutdown, so that its leaders continue.
     pub(crate) fn is_shut_down(&self) -> bool {
-        self.closing.steps.get().is_some()
+        self.driver.open_steps.is_shut_down()
     }
 
     /// Whether a call to [`drain`](Self::drain) is in progress.
@@ -105,9 +102,10 @@ impl ClientState {
     /// During a shutdown, the time until which the current caller may acquire, if it is in a step.
     /// `under_run` is the latest stated end of the steps of the `run`s that are polling it.
     pub(crate) fn step_may_acquire_until(&self, under_run: Option<Instant>) -> Option<Instant> {
-        let steps = self.closing.steps.get().filter(|_| self.driver.protections.step_acquires())?;
-        let caller = Caller::current();
-        let end = steps.iter().map(|steps| steps.end_for(caller)).fold(under_run, Option::max)?;
+        if !self.is_shut_down() || !self.driver.protections.step_acquires() {
+            return None;
+        }
+        let end = self.driver.open_steps.end_in_shutdown(|_| true).max(under_run)?;
 
         // The future of the shutdown may be dropped, and then it never closes the client for steps.
         Some(self.open_leases.drain().map_or(end, |drain| end.min(drain.deadline)))

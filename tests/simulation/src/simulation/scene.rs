@@ -263,9 +263,7 @@ impl Scene {
                 hold.has_failed |= hold.term.is_some() && (hold.is_stalled() || is_revoked);
             }
             Event::LongStepAsked { hold } => self.holds[*hold].steps.ask_for_long(),
-            Event::StepBegan { hold, longest, is_long } => self.on_step(*hold, |steps, now| {
-                steps.begin(holds::Step { began: now, end: now + *longest, is_long: *is_long });
-            }),
+            Event::StepBegan { hold, longest, is_long } => self.on_step_begun(*hold, *longest, *is_long),
             Event::StepDone { hold } => self.on_step(*hold, holds::Steps::finish),
             Event::StepAbandoned { hold, longest } => {
                 self.on_step(*hold, |steps, now| steps.abandon(*longest, now));

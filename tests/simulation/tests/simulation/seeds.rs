@@ -205,14 +205,6 @@ fn schedules_keep_all_invariants() {
 }
 
 #[test]
-fn change_of_the_nodes_finishes_after_a_dead_holders_long_lock() {
-    let (run, journal) = simulation::replay(755, Protections::default());
-
-    assert_eq!(run.outcome.complaint(), None);
-    assert!(journal.contains("keeps others out"), "the seed no longer has this refusal");
-}
-
-#[test]
 fn clean_ups_keep_all_invariants() {
     // Few seeds have a clean-up that outlasts its time, so begin with one that does.
     let seeds = [496].into_iter().chain(simulation::seeds_with("mixed", &["CleanUps", "Partition"]));

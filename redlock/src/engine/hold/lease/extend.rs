@@ -116,8 +116,8 @@ impl Lease {
         let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {
             Conclusion::Held { valid_until, .. } => {
-                if let Some(until) = extension.covers {
-                    self.handle(Event::Covered(until));
+                if let Some(cover) = extension.covers {
+                    self.handle(Event::Covered(cover));
                 }
 
                 let took = self.now().saturating_since(started);

@@ -29,6 +29,16 @@ pub(super) struct Cover {
     requested: Instant,
     /// The latest extension asks for this time, and is still open.
     in_flight: Instant,
+    /// The sum of the times that jumps of the clocks have taken from the keys.
+    lost_time: Duration,
+}
+
+/// The cover that one extension asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CoverRequest {
+    pub(super) until: Instant,
+    /// The time that the keys had lost before it was sent.
+    lost_time: Duration,
 }
 
 impl Cover {
@@ -40,13 +50,21 @@ impl Cover {
         self.requested != Instant::default()
     }
 
-    /// Records that a quorum keeps the keys until this time.
-    pub(super) fn confirm(&mut self, until: Instant) {
+    /// Records that a quorum has granted this request.
+    pub(super) fn confirm(&mut self, request: CoverRequest) {
+        let until = request.until.saturating_sub(self.lost_time.saturating_sub(request.lost_time));
         self.confirmed = self.confirmed.max(until);
         if self.waiting > 0 {
             self.rounds = self.rounds.wrapping_add(1);
         }
         self.forget_surplus();
+    }
+
+    /// Records that the keys may expire this much earlier, also those of the round in flight.
+    pub(super) fn shorten(&mut self, lost_time: Duration) {
+        self.confirmed = self.confirmed.saturating_sub(lost_time);
+        self.in_flight = self.in_flight.saturating_sub(lost_time);
+        self.lost_time = self.lost_time.saturating_add(lost_time);
     }
 
     pub(super) fn end_round(&mut self) {
@@ -146,8 +164,7 @@ impl LeaseMachine {
             return Check::Done(());
         }
 
-        let mut give_up_at =
-            conditions.validity.margin_begins().min(self.shutdown_refuses_from(request, now));
+        let mut give_up_at = conditions.validity.margin_begins().min(self.shutdown_refuses_from(request));
         if let Renewal::Until(limit) = self.renewal {
             give_up_at = give_up_at.min(limit);
         }
@@ -166,7 +183,7 @@ impl LeaseMachine {
     }
 
     /// The time until which an extension that begins now must keep the keys for long steps.
-    pub(super) fn request_cover(&mut self, now: Instant) -> Option<Instant> {
+    pub(super) fn request_cover(&mut self, now: Instant) -> Option<CoverRequest> {
         let mut until = self.cover.needed;
         if self.cover.waiting > 0 {
             until = until.max(step::covered_until(self.cover.longest, self.terms.ttl, now));
@@ -180,7 +197,7 @@ impl LeaseMachine {
         self.handoffs = None;
         self.cover.requested = self.cover.requested.max(until);
         self.cover.in_flight = until;
-        Some(until)
+        Some(CoverRequest { until, lost_time: self.cover.lost_time })
     }
 
     /// The TTL that keeps a key until this time.

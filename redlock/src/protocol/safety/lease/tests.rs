@@ -77,8 +77,8 @@ fn renew(lease: &mut LeaseMachine, millis: u64) -> Extension {
     for event in [Event::Vote(grant_of(round, 0, None)), Event::Conclude { round, may_acquire: true }] {
         let _ = lease.handle(event, at(millis));
     }
-    if let Some(until) = extension.covers {
-        let _ = lease.handle(Event::Covered(until), at(millis));
+    if let Some(cover) = extension.covers {
+        let _ = lease.handle(Event::Covered(cover), at(millis));
     }
     extension
 }

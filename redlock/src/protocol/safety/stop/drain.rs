@@ -30,9 +30,11 @@ impl Drain {
         Self { halfway: now.saturating_add(timeout / 2), deadline: now.saturating_add(timeout) }
     }
 
-    /// Of two shutdowns, the one that returns first stops the renewals.
+    /// Of two shutdowns, the one that returns first stops the renewals. Neither gives back time that
+    /// the other has taken.
     pub(crate) fn and(self, other: Option<Self>) -> Self {
-        other.filter(|other| other.deadline <= self.deadline).unwrap_or(self)
+        let other = other.unwrap_or(self);
+        Self { halfway: self.halfway.min(other.halfway), deadline: self.deadline.min(other.deadline) }
     }
 
     /// The time from which it is too late to begin something that takes this long.
@@ -59,36 +61,34 @@ enum Interruption {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Draining {
     drain: Option<Drain>,
-    /// If a step has taken this lock during the shutdown, the stated end of that step.
-    outer_step_end: Option<Instant>,
+    /// Whether only a running step was allowed to take this lock.
+    is_for_outer_step: bool,
     interruption: Interruption,
 }
 
 impl Draining {
     pub(super) const NOT_YET: Self =
-        Self { drain: None, outer_step_end: None, interruption: Interruption::None };
+        Self { drain: None, is_for_outer_step: false, interruption: Interruption::None };
 
     pub(super) fn begin(&mut self, drain: Drain) {
         self.drain = Some(drain.and(self.drain));
     }
 
-    pub(super) fn record_outer_step(&mut self, stated_end: Instant) {
-        self.outer_step_end = Some(stated_end);
+    pub(super) fn record_outer_step(&mut self) {
+        self.is_for_outer_step = true;
     }
 
     pub(super) fn drain(&self) -> Option<Drain> {
         self.drain
     }
 
-    /// Whether only a running step was allowed to take this lock.
     pub(crate) fn is_for_outer_step(&self) -> bool {
-        self.outer_step_end.is_some()
+        self.is_for_outer_step
     }
 
     /// The time from which a step is refused. One that is part of a running step only has to begin
     /// before the deadline, because a refusal would leave that step half done.
-    pub(crate) fn refuses_from(&self, longest: Duration, is_nested: bool, now: Instant) -> Instant {
-        let is_nested = is_nested || self.outer_step_end.is_some_and(|end| now < end);
+    pub(crate) fn refuses_from(&self, longest: Duration, is_nested: bool) -> Instant {
         self.too_late_for(if is_nested { Duration::ZERO } else { longest })
     }
 

@@ -48,7 +48,7 @@ fn is_part_of_step(scene: &Scene, call: &Call) -> bool {
 
     let has_time = process.phase == Phase::Closing
         && process.drain.is_some_and(|drain| outer.env.now() < drain.deadline);
-    has_time && outer.timely_step().is_some() && outer.held.is_valid() && !may_be_nested(scene, outer)
+    has_time && outer.timely_step().is_some() && outer.held.is_valid() && !is_taken_in_shutdown(scene, outer)
 }
 
 /// No step is in flight when a shutdown returns without open work. At its deadline, a step that
@@ -74,11 +74,9 @@ fn has_begun_too_late(scene: &Scene, hold: &Hold) -> bool {
     let Some((step, drain)) = hold.timely_step().zip(scene.processes[hold.process].drain) else {
         return false;
     };
-    step.began >= drain.halfway && step.end >= drain.deadline && !may_be_nested(scene, hold)
+    step.began >= drain.halfway && step.end >= drain.deadline && !step.is_beside_other
 }
 
-/// Whether the steps of this hold may be part of another step, which must be able to finish.
-fn may_be_nested(scene: &Scene, hold: &Hold) -> bool {
-    let is_shutdown = |call: &Call| call.process == hold.process && call.is_shutdown();
-    scene.request_of(hold).outer.is_some() || scene.calls[..hold.next_call].iter().any(is_shutdown)
+fn is_taken_in_shutdown(scene: &Scene, hold: &Hold) -> bool {
+    scene.calls[..hold.next_call].iter().any(|call| call.process == hold.process && call.is_shutdown())
 }

@@ -7,7 +7,7 @@ use redlock::{Instant, LockName, LockState};
 
 use super::periods::awaits_success;
 use super::{Rule, forbid};
-use crate::simulation::call::{Call, Method, Request};
+use crate::simulation::call::{Action, Call, Method, Request};
 use crate::simulation::event::Event;
 use crate::simulation::scene::{Phase, Scene};
 use crate::simulation::workload::Operation;
@@ -54,7 +54,9 @@ fn may_back_off(scene: &Scene, call: usize, request: &Request) -> bool {
     let Some(turn) = scene.turn_before(call) else { return false };
 
     let has_failed = turn.has_failed || turn.is_cut_short || matches!(turn.held.state(), LockState::Lost(_));
-    request.retries_failed && has_failed
+    let gives_back =
+        |other: &Call| matches!(other.action, Action::GiveBack(hold) if scene.holds[hold].call == turn.call);
+    (request.retries_failed && has_failed) || scene.calls[call..].iter().any(gives_back)
 }
 
 /// The time from which neither a period nor a caller with a fault can be in the way.

@@ -68,7 +68,8 @@ pub(super) fn stops_at_margin(scene: &Scene, event: &Event<'_>) -> Verdict {
             let outer = scene.request_of(hold).outer.map(|outer| &scene.holds[outer]);
             let is_due =
                 |outer: &Hold| outer.is_supervised && outer.env.now() >= cancellation_due(scene, outer);
-            forbid(outer.is_some_and(is_due), || {
+            let may_be_nested = scene.processes[hold.process].phase != Phase::Running;
+            forbid(outer.is_some_and(is_due) && !may_be_nested, || {
                 format!("call {} begins a step to evade a cancellation", hold.call)
             })
         }

@@ -118,6 +118,8 @@ pub(crate) struct Step {
     /// The end of the stated time.
     pub(crate) end: Instant,
     pub(crate) is_long: bool,
+    /// Whether it has begun during a step of another hold of its process.
+    pub(crate) is_beside_other: bool,
 }
 
 impl Steps {
@@ -215,6 +217,16 @@ impl Scene {
     pub(crate) fn has_only_surplus(&self, hold: &Hold) -> bool {
         let expiry = hold.held.valid_until() + self.request_of(hold).takeover_delay;
         hold.steps.has_long && hold.env.now() >= expiry
+    }
+
+    pub(super) fn on_step_begun(&mut self, number: usize, longest: Duration, is_long: bool) {
+        let process = self.holds[number].process;
+        let is_beside_other =
+            self.holds.iter().any(|other| other.process == process && other.timely_step().is_some());
+
+        self.on_step(number, |steps, now| {
+            steps.begin(Step { began: now, end: now + longest, is_long, is_beside_other })
+        });
     }
 
     /// Applies an event of a step to its hold, and to the hold whose work has taken that lock.

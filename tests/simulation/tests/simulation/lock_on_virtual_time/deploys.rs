@@ -4,7 +4,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures::future::{join, join3};
+use futures::future::{join, join_all, join3};
 use redlock::backend::memory::MemoryNode;
 use redlock::{AcquireError, CampaignError, Held, LockGroups, Locks, ShutdownReport, StepError};
 
@@ -122,6 +122,77 @@ fn endless_loop_ends_with_no_step_in_flight() {
     let (refusal, report) = deploy(world, &client, billing);
     assert_eq!(refusal.unwrap(), StepError::StopRequested);
     assert_eq!((effects.counts(), report.open_guards, report.interrupted), ((4, 4), 0, 1));
+}
+
+#[test]
+fn late_step_on_another_guard_is_admitted_within_a_running_step() {
+    let world = &World::new(3);
+    let client = world.client();
+    let [outer, inner] = ["a", "b"].map(|name| world.acquire(&client, name, 10 * SECOND));
+    let effects = &Effects::default();
+
+    let program = async move {
+        let step = outer.long_step(60 * SECOND).await.unwrap();
+        world.sim.sleep(15 * SECOND).await;
+        let on_same_lock = effects.in_step(world, &outer, SECOND).await;
+        let within = effects.in_step(world, &inner, SECOND).await;
+        step.done();
+        [on_same_lock, within, effects.in_step(world, &inner, SECOND).await]
+    };
+
+    let (results, _) = deploy(world, &client, program);
+    assert_eq!(results, [Err(StepError::StopRequested), Ok(()), Err(StepError::StopRequested)]);
+}
+
+#[test]
+fn loop_on_a_lock_that_a_step_has_taken_ends_in_time() {
+    let world = &World::new(3);
+    let client = world.client();
+    let outer = world.acquire(&client, "a", 10 * SECOND);
+    let (locks, effects) = (&client.locks, &Effects::default());
+
+    let program = async move {
+        let step = outer.long_step(60 * SECOND).await.unwrap();
+        world.sim.sleep(SECOND).await;
+        let inner = locks.lock("b").acquire().await.unwrap();
+        step.done();
+        while effects.in_step(world, &inner, 3 * SECOND).await.is_ok() {}
+    };
+
+    let (_, report) = deploy(world, &client, program);
+    assert_eq!((effects.counts(), report.open_guards), ((4, 4), 0));
+}
+
+#[test]
+fn overlapping_loops_of_one_task_do_not_keep_each_other_going() {
+    let world = &World::new(3);
+    let client = world.client();
+    let effects = &Effects::default();
+
+    let loops = [("a", 2_000), ("b", 2_300)].map(|(name, millis)| {
+        let guard = world.acquire(&client, name, 10 * SECOND);
+        async move { while effects.in_step(world, &guard, millis * MS).await.is_ok() {} }
+    });
+
+    let (_, report) = deploy(world, &client, join_all(loops));
+    assert_eq!((report.open_guards, report.interrupted), (0, 2));
+}
+
+#[test]
+fn leader_whose_step_was_refused_may_clean_up() {
+    let world = &World::new(3);
+    let client = world.client();
+    let (effects, logouts) = (&Effects::default(), &AtomicU32::default());
+
+    let leader = client.locks.election("a").keep_running(|term| async move {
+        while effects.in_step(world, &term, SECOND).await.is_ok() {}
+        world.sim.sleep(5 * SECOND).await;
+        logouts.fetch_add(1, Relaxed);
+        Ok::<(), Failure>(())
+    });
+
+    deploy(world, &client, leader).0.unwrap();
+    assert_eq!(logouts.load(Relaxed), 1);
 }
 
 #[test]

@@ -16,6 +16,7 @@ const PERIOD: Duration = Duration::from_secs(100);
 enum Job {
     Succeeds,
     Fails,
+    GivesBack,
     Hangs,
 }
 
@@ -33,6 +34,7 @@ impl Starts {
                 match job {
                     Job::Succeeds => Ok(()),
                     Job::Fails => Err("the mail server is down"),
+                    Job::GivesBack => held.give_back_period().await.or(Err("the nodes are down")),
                     Job::Hangs => pending().await,
                 }
             }
@@ -83,6 +85,17 @@ fn only_replica_repeats_a_failed_job_with_a_backoff() {
 
     world.sim.advance(60 * SECOND);
     assert!((8..=16).contains(&starts.count()), "{}", starts.count());
+}
+
+#[test]
+fn job_that_gives_its_period_back_is_repeated_after_a_pause() {
+    for options in [|lock| lock, Lock::retry_failed] {
+        let (world, starts) = (World::new(3), Starts::default());
+        let _replica = starts.replica(&world, options, Job::GivesBack);
+
+        world.sim.advance(10 * SECOND);
+        assert!((10..=20).contains(&starts.count()), "{}", starts.count());
+    }
 }
 
 #[test]

@@ -47,14 +47,12 @@ fn part_of_a_running_step_only_has_to_begin_before_the_deadline() {
 }
 
 #[test]
-fn lock_that_a_step_has_taken_admits_steps_until_that_step_is_overdue() {
-    let mut lease = with(&[drain(4_000)]);
-    assert!(!lease.work(0).draining().is_for_outer_step());
+fn lock_that_a_step_has_taken_gets_no_more_time_for_its_own_steps() {
+    assert!(!with(&[drain(4_000)]).work(0).draining().is_for_outer_step());
 
-    lease.report(0, Report::TakenByStep(at(3_000)), at(0));
+    let mut lease = with(&[drain(4_000), Report::TakenByStep]);
     assert!(lease.work(0).draining().is_for_outer_step());
-    assert_eq!(step(&mut lease, 2_999, 6_000), Ok(()));
-    assert_eq!(step(&mut lease, 3_000, 6_000), Err(StepError::StopRequested));
+    assert_eq!(step(&mut lease, 2_000, 6_000), Err(StepError::StopRequested));
 }
 
 #[test]
@@ -76,6 +74,12 @@ fn shutdown_that_ends_first_counts() {
     for drains in [[drain(4_000), drain(8_000)], [drain(8_000), drain(4_000)]] {
         assert_eq!(with(&drains).stop_request(0, at(0)), Check::RepeatAt(at(2_000)));
     }
+}
+
+#[test]
+fn second_shutdown_withdraws_no_request() {
+    let lease = with(&[drain(4_000), Report::Drain(Drain::new(at(2_500), SECOND))]);
+    assert_eq!(lease.stop_request(0, at(2_500)), Check::Done(StopReason::ShutDown));
 }
 
 #[test]
@@ -131,8 +135,12 @@ fn step_that_is_refused_for_another_reason_is_no_interruption() {
 #[test]
 fn leader_counts_only_if_a_shutdown_cancels_its_clean_up() {
     let clean_up = Report::CleanUp(SECOND);
-    let cases =
-        [(&[drain(6_000), clean_up, told(true)][..], true), (&[drain(6_000)], false), (&[clean_up], false)];
+    let cases = [
+        (&[drain(6_000), told(true)][..], true),
+        (&[drain(6_000), clean_up], true),
+        (&[drain(6_000)], false),
+        (&[clean_up], false),
+    ];
     for (reports, counts) in cases {
         let mut lease = leader(reports);
         assert!(step(&mut lease, 4_000, 7_000).is_err());

@@ -26,7 +26,8 @@ impl Replica {
     fn new(stage: &Stage) -> Self {
         let sim = VirtualEnv::new(1);
         let node = FaultyNode::new(MemoryNode::new("memory", sim.env()), sim.env());
-        let locks = sim.block_on(Locks::builder().node(node.clone()).env(sim.env()).build()).unwrap();
+        let builder = Locks::builder().node(node.clone()).env(sim.env());
+        let locks = metrics::with_local_recorder(&stage.recorder, || sim.block_on(builder.build())).unwrap();
         Self { sim, node, locks, name: stage.name("report") }
     }
 
