@@ -43,6 +43,7 @@ incremental = true
 [dependencies]
 percent-encoding = "{percent-encoding}"
 proptest = {{ version = "{proptest[version]}", default-features = false, features = ["std"] }}
+rand = {{ version = "{rand[version]}", default-features = false, features = ["std", "std_rng"] }}
 smallvec = "{smallvec}"
 thiserror = "{thiserror}"
 """

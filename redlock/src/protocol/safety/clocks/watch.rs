@@ -1,5 +1,8 @@
 //! Compares the readings of one node's clock with each other.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 

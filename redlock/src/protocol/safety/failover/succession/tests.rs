@@ -1,3 +1,4 @@
+mod attachments;
 mod failovers;
 mod model;
 
@@ -160,6 +161,34 @@ fn sentinels_that_have_forgotten_a_listed_one_allow_no_marker() {
         let rounds = [(0, 3, &[3][..]), (10, group_size, &[1, 2]), (20, group_size, &[1, 2])];
         assert_eq!(may_get_marker_after(&rounds), may_get_marker, "{group_size}");
     }
+}
+
+#[test]
+fn only_a_current_listing_with_replicas_rules_out_a_predecessor() {
+    let may_get_marker = |known: &[u8], listing: Option<Listing<u8>>| {
+        let mut client = Succession::default();
+        client.connect(vec![OLD], 2, at(10));
+        assert!(!client.has_heard_unlisted_sentinel());
+
+        for millis in [10, 20] {
+            (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, known, millis));
+        }
+        assert!(client.has_heard_unlisted_sentinel());
+
+        listing.iter().for_each(|listing| client.listed(listing, 0));
+        client.may_get_marker(&Protections::default())
+    };
+
+    assert!(may_get_marker(&[101], Some(listing(10, &[(101, 0)]))));
+    assert!(!may_get_marker(&[101], Some(listing(9, &[(101, 0)]))));
+    assert!(!may_get_marker(&[], Some(listing(10, &[]))));
+    assert!(!may_get_marker(&[], None));
+}
+
+#[test]
+fn proof_relies_on_a_long_max_ttl_only_if_it_is_stated() {
+    let needed = |is_stated| proof_needed(at(100_000), Duration::from_secs(10), 2 * MAX_TTL, is_stated);
+    assert_eq!([true, false].map(needed), [at(50_000), at(80_000)]);
 }
 
 #[test]
