@@ -14,6 +14,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity};
 use crate::backend::common::silence::Ttls;
 use crate::backend::common::task::sleep;
+use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use crate::telemetry::Link;
 
@@ -57,6 +58,7 @@ impl<S> Watched<'_, S> {
             return serve.await;
         };
 
+        let mut sightings = Sightings::new(interval, self.dialer.access.max_validity);
         loop {
             let up = self.telemetry.up();
             if let Either::Left((failure, _)) =
@@ -74,7 +76,7 @@ impl<S> Watched<'_, S> {
             // Go on with the open connection. A proxy that leads to both servers in turn could give a
             // new one to the other server.
             match session {
-                Some(session) if self.has_switched_back(route, interval).await => {
+                Some(session) if self.has_switched_back(route, &mut sightings).await => {
                     self.state.set(ConnectionState::Connected(session));
                 }
                 _ => return failure,
@@ -83,15 +85,20 @@ impl<S> Watched<'_, S> {
     }
 
     /// Waits until the address leads to the old server again, or that server has stopped.
-    async fn has_switched_back(&self, route: &dyn Route, interval: Duration) -> bool {
-        let mut pause = FIRST_PAUSE.min(interval);
+    async fn has_switched_back(&self, route: &dyn Route, sightings: &mut Sightings) -> bool {
+        let env = &*self.dialer.env;
+        sightings.record(env.now());
+
+        let mut pause = FIRST_PAUSE.min(sightings.interval);
         while route.is_old_server_running().await {
-            if route.is_switched().await == Ok(false) {
+            if route.is_switched().await != Ok(false) {
+                sightings.record(env.now());
+            } else if sightings.rule_out_holders(env.now()) {
                 return true;
             }
 
-            sleep(&*self.dialer.env, pause).await;
-            pause = (2 * pause).min(interval);
+            sleep(env, pause).await;
+            pause = (2 * pause).min(sightings.interval);
         }
         false
     }
@@ -110,5 +117,51 @@ impl<S> Watched<'_, S> {
                 return;
             }
         }
+    }
+}
+
+/// The period in which new connections may have reached the other server.
+struct Sightings {
+    interval: Duration,
+    /// The time in which a holder on that server notices a switch back, and its lock ends.
+    stop_time: Duration,
+    first_and_latest: Option<(Instant, Instant)>,
+}
+
+impl Sightings {
+    fn new(interval: Duration, max_validity: Duration) -> Self {
+        Self { interval, stop_time: max_validity.saturating_add(interval), first_and_latest: None }
+    }
+
+    fn record(&mut self, now: Instant) {
+        let current =
+            self.first_and_latest.filter(|&(_, latest)| now.saturating_since(latest) < self.stop_time);
+        self.first_and_latest = Some((current.map_or(now, |(first, _)| first), now));
+    }
+
+    /// Whether the other server is still early in its quarantine, or its holders have stopped.
+    fn rule_out_holders(&self, now: Instant) -> bool {
+        self.first_and_latest.is_none_or(|(first, latest)| {
+            now.saturating_since(first) < 2 * self.interval || now.saturating_since(latest) >= self.stop_time
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_server_is_used_again_after_a_brief_switch_or_a_long_calm() {
+        let at = |seconds| Instant::default().saturating_add(Duration::from_secs(seconds));
+        let mut sightings = Sightings::new(Duration::from_secs(5), Duration::from_secs(30));
+        [0, 5].into_iter().for_each(|seconds| sightings.record(at(seconds)));
+        assert_eq!(
+            [9, 10, 39, 40].map(|now| sightings.rule_out_holders(at(now))),
+            [true, false, false, true]
+        );
+
+        sightings.record(at(40));
+        assert!(sightings.rule_out_holders(at(49)));
     }
 }

@@ -111,7 +111,7 @@ fn client_returns_to_the_old_server_when_the_proxy_does() {
 }
 
 #[test]
-fn holder_stays_on_the_old_server_while_the_proxy_leads_to_both_in_turn() {
+fn holder_stops_without_moving_if_the_proxy_leads_to_both_servers_in_turn() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
     let connections = Arc::new(AtomicUsize::new(0));
     let targets = Arc::new(Mutex::new(vec![old.address()]));
@@ -123,11 +123,10 @@ fn holder_stays_on_the_old_server_while_the_proxy_leads_to_both_in_turn() {
         targets[connections.fetch_add(1, SeqCst) % targets.len()].clone()
     });
     let builder = client(&format!("redis://{address}")).restart_guard(true).ttl(SHORT_TTL).max_ttl(SHORT_TTL);
-    let _holder = holder(builder);
+    let (_locks, guard) = holder(builder);
 
     targets.lock().unwrap().push(new.address());
-    let before = connections.load(SeqCst);
-    eventually("the client has met both servers twice", || connections.load(SeqCst) >= before + 5);
+    eventually("the lock is lost", || !guard.is_valid());
     assert_eq!(new.command(&["DBSIZE"]).unwrap().integer(), Some(0));
 }
 
