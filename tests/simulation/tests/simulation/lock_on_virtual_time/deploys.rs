@@ -179,6 +179,28 @@ fn overlapping_loops_of_one_task_do_not_keep_each_other_going() {
 }
 
 #[test]
+fn overlapping_loops_on_guards_do_not_keep_a_leader_in_office() {
+    let world = &World::new(3);
+    let client = &world.client();
+    let started = world.sim.now();
+
+    let leader = client.locks.election("a").keep_running(|_| async move {
+        let loops = [("b", 300), ("c", 370)].map(|(name, millis)| async move {
+            let guard = client.locks.lock(name).acquire().await.unwrap();
+            while let Ok(step) = guard.step(SECOND) {
+                world.sim.sleep(millis * MS).await;
+                step.done();
+            }
+        });
+        join_all(loops).await;
+        Ok::<(), Failure>(())
+    });
+
+    deploy(world, client, leader).0.unwrap();
+    assert!(world.since(started) < 3 * SECOND);
+}
+
+#[test]
 fn leader_whose_step_was_refused_may_clean_up() {
     let world = &World::new(3);
     let client = world.client();

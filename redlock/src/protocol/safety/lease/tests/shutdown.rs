@@ -90,6 +90,24 @@ fn leader_that_has_noticed_cleans_up_until_a_second_before_the_deadline() {
 }
 
 #[test]
+fn refused_step_begins_a_clean_up_unless_the_leader_asks_again() {
+    let refusal = Report::ToldByRefusal;
+    let cases = [
+        (&[refusal][..], 5_000),
+        (&[refusal; 2], 1_000),
+        (&[refusal; 3], 1_000),
+        (&[told(true), refusal, refusal], 5_000),
+    ];
+    for (reports, end) in cases {
+        let mut lease = leader(&[drain(6_000)]);
+        reports.iter().for_each(|&report| lease.report(0, report, at(0)));
+        assert_cancelled_at(&lease, end, Cutoff::Grace(SECOND));
+    }
+
+    assert!(!with(&[refusal]).work(0).has_clean_up());
+}
+
+#[test]
 fn other_leaders_get_only_their_grace() {
     let chosen = Report::Grace(Grace::Chosen(SECOND));
     let at_risk = Report::Told { reason: StopReason::AtRisk, is_own_future: true };
