@@ -195,7 +195,13 @@ fn proof_relies_on_a_long_max_ttl_only_if_it_is_stated() {
 fn sentinels_are_counted_only_after_a_whole_round() {
     assert!(!may_get_marker_after(&[(9, 4, &[1, 2, 3]), (10, 4, &[1, 2, 3, 3])]));
     assert!(!may_get_marker_after(&[(10, 4, &[1, 2, 3, 4]), (20, 4, &[1, 2, 3])]));
-    assert!(may_get_marker_after(&[(10, 4, &[1, 2, 3]), (20, 4, &[1, 2, 3, 2, 3])]));
+    assert!(may_get_marker_after(&[(10, 4, &[1, 2, 3]), (20, 4, &[2, 2])]));
+}
+
+#[test]
+fn smallest_reported_group_must_cover_the_list() {
+    assert!(!may_get_marker_after(&[(10, 3, &[1, 2]), (20, 2, &[2])]));
+    assert!(!may_get_marker_after(&[(10, 0, &[1, 2]), (20, 0, &[1, 2])]));
 }
 
 #[test]

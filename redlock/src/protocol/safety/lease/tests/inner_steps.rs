@@ -26,6 +26,18 @@ fn inner_step_defers_the_end_of_the_grace() {
 }
 
 #[test]
+fn overdue_inner_step_changes_nothing_when_it_ends() {
+    let mut lease = with(&RETIRED);
+    assert_eq!(inner_step(&mut lease, 0, 2_000), Ok(()));
+    assert_eq!(inner_step(&mut lease, 0, 3_000), Ok(()));
+
+    for stated_end in [3_000, 2_000] {
+        lease.report(0, Report::InnerStepEnded(at(stated_end)), at(4_000));
+    }
+    assert_cancelled_at(&lease, 3_000, GRACE);
+}
+
+#[test]
 fn work_gets_a_moment_for_the_result_of_an_inner_step() {
     let mut lease = with(&RETIRED);
     assert_eq!(inner_step(&mut lease, 0, 5_000), Ok(()));

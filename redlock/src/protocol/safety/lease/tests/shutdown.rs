@@ -151,6 +151,20 @@ fn step_that_is_refused_for_another_reason_is_no_interruption() {
 }
 
 #[test]
+fn cancellation_for_an_outage_is_no_interruption() {
+    let mut lease = with(&[drain(60_000), Report::CleanUp(SECOND)]);
+    let _ = lease.handle(Event::Supervise, at(VALID - 1));
+
+    assert!(!lease.take_interruption(0));
+}
+
+#[test]
+fn request_to_stop_for_an_outage_counts_as_a_warning_of_the_risk() {
+    let at_risk = Report::Told { reason: StopReason::AtRisk, is_own_future: true };
+    assert_eq!(with(&[at_risk]).work(0), with(&[Report::ToldOfRisk]).work(0));
+}
+
+#[test]
 fn leader_counts_only_if_a_shutdown_cancels_its_clean_up() {
     let clean_up = Report::CleanUp(SECOND);
     let cases = [
