@@ -1,6 +1,6 @@
 //! Locks and holders as JSON, for `status` and `list`. Keys are never renamed or removed.
 
-use redlock::{FencingToken, Holder, Holding, LockView};
+use redlock::{FencingToken, HoldReason, Holder, Holding, LockView};
 use serde_json::{Value, json};
 
 use crate::duration::millis;
@@ -32,6 +32,7 @@ pub(crate) fn summary(lock: &LockView) -> Value {
         "held_for_ms": holding.as_ref().and_then(|holding| holding.held_for).map(millis),
         "remaining_ms": holding.as_ref().and_then(|holding| holding.remaining).map(millis),
         "token": holding.as_ref().and_then(|holding| holding.token).map(FencingToken::get),
+        "reason": holding.as_ref().map(reason),
         "votes": holding.as_ref().map_or(0, |holding| holding.votes),
         "shared": holding.as_ref().is_some_and(|holding| holding.readers > 0),
         "readers": lock.readers().iter().map(reader).collect::<Vec<_>>(),
@@ -45,7 +46,24 @@ fn reader(reader: &Holding) -> Value {
         "holder": reader.holder.as_ref().map(holder),
         "held_for_ms": reader.held_for.map(millis),
         "remaining_ms": reader.remaining.map(millis),
+        "reason": reason(reader),
         "votes": reader.votes,
+    })
+}
+
+fn reason(holding: &Holding) -> Value {
+    let (code, silence, former) = match &holding.reason {
+        HoldReason::AbandonedStep => ("abandoned_step", None, None),
+        HoldReason::NotRenewed { since, .. } => ("not_renewed", Some(*since), None),
+        HoldReason::TakeoverDelay { since, .. } => ("takeover_delay", Some(*since), None),
+        HoldReason::Revoked { holder, .. } => ("revoked", None, holder.as_ref()),
+        _ => ("live", None, None),
+    };
+    json!({
+        "code": code,
+        "why": holding.why(),
+        "not_renewed_for_ms": silence.map(millis),
+        "revoked_holder": former.map(holder),
     })
 }
 

@@ -4,25 +4,37 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock::Locks;
 use redlock::node::Node;
+use redlock::{Locks, ShutdownReport};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::source::SHUTDOWN_TIMEOUT;
+use crate::supervise::FrontLink;
 
 /// The time that a release gets to reach a promoted replica.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shuts the client down. Returns the number of releases that are not settled.
-pub(crate) async fn after_release(locks: &Locks) -> usize {
+pub(crate) async fn after_release(locks: &Locks, front: &mut FrontLink) -> usize {
+    let report = shut_down(locks).await;
+    if report.stray_keys > 0 {
+        front.warn(
+            "a node has missed the release, and refuses the lock until its next use or `redlock wait` \
+             removes the key",
+        );
+    }
+    report.unsettled
+}
+
+async fn shut_down(locks: &Locks) -> ShutdownReport {
     let master = match locks.nodes() {
         [node] if node.address().starts_with("sentinel:") => node,
-        _ => return locks.shutdown(SHUTDOWN_TIMEOUT).await.unsettled,
+        _ => return locks.shutdown(SHUTDOWN_TIMEOUT).await,
     };
 
     tokio::select! {
-        report = locks.shutdown(FAILOVER_TIMEOUT) => report.unsettled,
-        () = timeout_in_outage(master) => locks.shutdown(Duration::ZERO).await.unsettled,
+        report = locks.shutdown(FAILOVER_TIMEOUT) => report,
+        () = timeout_in_outage(master) => locks.shutdown(Duration::ZERO).await,
     }
 }
 

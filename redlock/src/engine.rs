@@ -99,6 +99,7 @@ pub(crate) mod period;
 pub(crate) mod query;
 pub(crate) mod revoke;
 pub(crate) mod settings;
+pub(crate) mod strays;
 #[cfg(test)]
 #[cfg(feature = "testing")]
 mod tests;

@@ -181,6 +181,10 @@ protections! {
     revoke_keeps_out,
     /// A forced revocation releases its tombstones only after the holder's validity has ended.
     revoke_wait,
+    /// The use of a lock removes the long keys that a release has missed.
+    stray_removal,
+    /// A long key is stray only after its owner's acquire round has ended.
+    stray_round,
     /// A vote counts only if the node belongs to the client's node set, or to the next one while
     /// that is open to the client.
     node_set_epoch,

@@ -6,6 +6,7 @@ mod files;
 mod markers;
 mod restart;
 mod space;
+mod strays;
 mod text;
 mod trial;
 mod verdict;
@@ -188,6 +189,9 @@ impl Args {
         }
 
         for finding in attempt.iter().flat_map(Attempt::findings) {
+            report.add(finding);
+        }
+        for finding in strays::findings(builder, &readiness).await {
             report.add(finding);
         }
         for Ignored { what, advice } in variables::ignored() {

@@ -236,7 +236,7 @@ impl Args {
             reporter.set_unless_stalled(State::Ended);
         }
         reporter.flush().await;
-        shutdown::after_release(locks).await;
+        shutdown::after_release(locks, front).await;
         Ok(result?.map_or(ControlFlow::Continue(reporter.used_priority()), ControlFlow::Break))
     }
 

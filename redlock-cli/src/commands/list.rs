@@ -18,7 +18,7 @@ use crate::table::align;
 /// List all held locks
 ///
 /// Each line shows a lock, its holder, how long it has been held, and how long it will last without
-/// renewal. The command is read-only and does not take any lock. Locks that are acquired or
+/// renewal. If the holder is gone, the line says what keeps the lock. The command is read-only and does not take any lock. Locks that are acquired or
 /// released meanwhile may or may not appear. A shared lock has one line per reader. A second table
 /// shows the --once-per jobs that are not yet due.
 ///
@@ -102,17 +102,18 @@ fn row(lock: &LockView, holding: Option<Holding>) -> Vec<String> {
     let Some(holding) = holding else {
         return [&name, "-", "-", "unknown, somebody may hold it"].map(str::to_owned).to_vec();
     };
+    let role = match holding {
+        Holding { is_revoked: true, .. } => "revoked by ",
+        Holding { readers: 1.., .. } => "reader ",
+        _ => "",
+    };
     let holder = holding.who().unwrap_or_else(|| "-".to_owned());
+    let why = holding.why().map(|why| format!(", {why}")).unwrap_or_default();
+
     vec![
         name,
         holding.held_for.map(readable).unwrap_or_default(),
         holding.remaining.map_or_else(|| "no end".to_owned(), readable),
-        if holding.is_revoked {
-            format!("revoked by {holder}")
-        } else if holding.readers > 0 {
-            format!("reader {holder}")
-        } else {
-            holder
-        },
+        format!("{role}{holder}{why}"),
     ]
 }

@@ -5,10 +5,9 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 
-use redlock::{BuildError, LockName, Locks, RevokeError};
+use redlock::{BuildError, FencingToken, Holding, LockName, Locks, RevokeError};
 use tokio::task::JoinSet;
 
-use crate::duration::readable;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
@@ -33,9 +32,9 @@ Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or RED
 Examples:
   redlock revoke nightly
   redlock revoke --slot 2 import
-  redlock revoke --force migration
+  redlock revoke --force --token 17 migration
 
-Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder uses another library, which cannot be notified, 64 usage, \
+Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder has another --token, or uses another library and cannot be notified, 64 usage, \
 69 too few nodes can revoke the lock or confirm its end, 75 it was revoked but has not ended yet, \
 78 the configuration is wrong or missing, or a store cannot revoke (ZooKeeper)")]
 pub(crate) struct Args {
@@ -44,15 +43,17 @@ pub(crate) struct Args {
     /// Revoke the semaphore permit in this slot; `redlock list` shows the slots
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32)))]
     slot: Option<u32>,
-    /// Free the lock after maxExpiration, even within a long step or takeover delay; make sure
-    /// first that the holder's work has stopped
+    /// Free the lock even within a long step or takeover delay; make sure first that the holder's
+    /// work has stopped
     ///
-    /// The holder is revoked as usual. redlock then waits for maxExpiration (30 s by default),
-    /// which no validity exceeds, and frees the lock. Redis and memcached with the restart guard
-    /// store that value. On other stores, pass the holder's configuration, and its --ttl if that
-    /// is longer.
+    /// The holder is revoked as usual. redlock then waits until its validity must have ended, and
+    /// frees the lock. That takes the holder's maxExpiration (30 s by default), or no time at all if
+    /// the holder has been silent for longer than that.
     #[arg(long)]
     force: bool,
+    /// Revoke only the holder with this fencing token; `redlock status` shows it
+    #[arg(long, value_name = "NUMBER", requires = "force", value_parser = Lenient(clap::value_parser!(u64).range(1..)))]
+    token: Option<u64>,
     /// The name of the lock
     #[arg(value_name = "NAME")]
     name: OsString,
@@ -76,33 +77,41 @@ impl Args {
         // The holder is read only for the messages.
         let holding = locks.look(&name).await.ok().and_then(|view| view.holder());
         let can_revoke = locks.nodes().iter().all(|node| node.abilities().can_revoke);
-        if let Some(holding) = &holding
-            && can_revoke
-        {
-            let whom = if holding.readers > 1 { "them" } else { "it" };
-            log::info(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
-        }
-        if self.force && can_revoke {
-            log::info(format_args!(
-                "waiting for up to maxExpiration ({}) before removing any keys of the lock",
-                readable(locks.max_ttl())
-            ));
+        if let Some(holding) = holding.as_ref().filter(|_| can_revoke) {
+            self.announce(&name, holding);
         }
 
-        let revoked = if self.force { locks.force_revoke(&name).await } else { locks.revoke(&name).await };
+        let revoked = match self.token.and_then(FencingToken::new) {
+            Some(token) => locks.force_revoke_token(&name, token).await,
+            None if self.force => locks.force_revoke(&name).await,
+            None => locks.revoke(&name).await,
+        };
         match revoked {
             Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
                 output::line("revoked: these readers no longer hold the lock, but new ones may have joined");
             }
             Ok(Some(_)) => output::line("revoked: the lock has ended"),
             Ok(None) => self.report_no_holder(&locks, &name).await?,
-            Err(error @ RevokeError::TooLong { .. }) => {
+            Err(error @ (RevokeError::TooLong { .. } | RevokeError::UnknownValidity { .. })) => {
                 log::warn(error);
                 return Ok(exit::TRY_LATER.into());
             }
             Err(error) => return Err(to_cli_error(error)),
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Says whom the command is about to revoke, and what it then waits for.
+    fn announce(&self, name: &LockName, holding: &Holding) {
+        let name = permits::readable_name(name);
+        if !self.force {
+            let whom = if holding.readers > 1 { "them" } else { "it" };
+            return log::info(format_args!("{name} is {holding}; telling {whom} to stop"));
+        }
+
+        let holder = holding.who().unwrap_or_else(|| "an unidentified client".to_owned());
+        let state = if holding.is_revoked { "was revoked by" } else { "is held by" };
+        log::info(format_args!("{name} {state} {holder}; freeing it once the holder's validity has ended"));
     }
 
     /// Reports that there was nothing to revoke, and where the user's holder may be instead.

@@ -137,10 +137,10 @@ pub(crate) struct Args {
     /// How much longer than the TTL others must wait if this holder dies or is cut off
     /// [default: from the configuration, or 0]
     ///
-    /// Requests that the command has already sent can finish in this time. It also applies if
-    /// redlock or the command gets SIGKILL, as from the OOM killer, and if the command ends while
-    /// renewals are failing. Otherwise a command that exits, or is asked to stop, releases the lock
-    /// immediately. The delay may exceed maxExpiration, and can last for minutes or hours.
+    /// Requests that the command has already sent can finish in this time. It also applies if a
+    /// signal or --max-time stops the command and it does not exit with 0, and if the command ends
+    /// while renewals are failing. Otherwise a command that exits releases the lock immediately. The
+    /// delay may exceed maxExpiration, and can last for minutes or hours.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means
@@ -247,7 +247,7 @@ impl Args {
 
         // Nodes may have granted the lock too late, or not have confirmed its release. This
         // releases it there.
-        let unsettled = shutdown::after_release(&locks).await;
+        let unsettled = shutdown::after_release(&locks, front).await;
         if unsettled > 0 {
             front.warn_if_unconfirmed(&released);
         } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
@@ -496,6 +496,7 @@ impl Args {
         let mut job = Job::new(guard.name(), self.command_line());
         job.renew_limit = locks.renew_limit();
         job.leaves_services = self.close;
+        job.must_finish = true;
         // Zero is no limit, as for timeout(1).
         job.max_time = self.max_time.filter(|limit| !limit.is_zero());
         Ok(supervise::run(&job, guard, margins, front, std::future::pending()).await?)

@@ -39,8 +39,9 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 /// a client: it starts the quarantine of a new or restarted node, and admits the node afterwards.
 /// It never shortens a quarantine or takes a lock, and you can interrupt it at any time.
 ///
-/// At the end it copies the records of --once-per to each node that lacks them. It also waits while
-/// one more restart could free a lock that outlasts maxExpiration, as with a long --takeover-delay.
+/// At the end it copies the records of --once-per to each node that lacks them, and removes the
+/// keys of releases that a node has missed. It also waits while one more restart could free a lock
+/// that outlasts maxExpiration, as with a long --takeover-delay.
 ///
 /// If two host names resolve to the same server, the command waits up to a minute for that to
 /// change, because one may be stale after a restart.
@@ -169,8 +170,7 @@ async fn await_long_locks(client: &Locks, started: Instant, limit: Duration) -> 
             Ok(None) => return Ok(()),
             Ok(Some((name, time))) => format!(
                 "only some nodes have the lock {}, so another restart within {} could free it early or block \
-                 it (`redlock revoke --force` removes it, but also stops whoever holds the lock now; if a node's \
-                 clock was set back, empty that node instead)",
+                 it (`redlock status` shows its holder; if a node's clock was set back, empty that node)",
                 readable_name(&name),
                 readable(time)
             ),

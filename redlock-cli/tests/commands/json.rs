@@ -44,8 +44,14 @@ fn every_key_is_in_the_manual() {
     let _guard = locks.election("a").campaign().unwrap();
     let _reader = locks.lock("c").shared().acquire().unwrap();
     let _job = locks.lock("d").once_per(std::time::Duration::from_secs(3_600)).acquire().unwrap();
+    let long = |name| locks.lock(name).takeover_delay(std::time::Duration::from_secs(3_600));
+    for (name, lock) in [("e", long("e")), ("f", long("f").shared())] {
+        lock.acquire().unwrap().let_expire();
+        finish(on(&fleet, &["revoke", name])).exits(75);
+    }
+
     for command in [
-        &["status", "--json", "a", "b", "c", "d"][..],
+        &["status", "--json", "a", "b", "c", "d", "e", "f"][..],
         &["list", "--json"],
         &["doctor", "--json", "--try"],
         &["wait", "--json"],

@@ -155,18 +155,77 @@ fn rolling_restart_stops_before_it_frees_a_dead_holders_lock() {
     waiting.finish().exits(0);
 }
 
+/// Makes the lock `a` look as if its holder had been silent for five minutes.
+fn age(fleet: &RedisFleet) {
+    for server in fleet.iter() {
+        server.command(&["PEXPIRE", "redlock:a", "300000"]).unwrap();
+    }
+}
+
 #[test]
-fn rolling_restart_stops_at_a_key_that_a_release_has_missed() {
+fn doctor_finds_a_key_that_a_release_has_missed_and_wait_removes_it() {
     let (fleet, urls) = start();
     leave_on_all(&fleet, &urls);
+    age(&fleet);
+    let stray_nodes = || {
+        let report = finish(quick(&urls, &["doctor", "--json"])).json();
+        let findings = report["findings"].as_array().unwrap().iter();
+        Vec::from_iter(
+            findings.filter(|found| found["code"] == "stray-key").map(|found| found["node"].clone()),
+        )
+    };
+    assert!(stray_nodes().is_empty());
+
     for node in [1, 2] {
         fleet.server(node).command(&["DEL", "redlock:a"]).unwrap();
     }
-    finish(quick(&urls, &["wait", "--timeout", "0"])).exits(69).reports("`redlock revoke --force`");
+    assert_eq!(stray_nodes(), [fleet.server(0).address()]);
+    assert_eq!(servers_with(&fleet, "redlock:a"), 1);
 
-    finish(quick(&urls, &["revoke", "--force", "a"])).exits(0);
-    assert_eq!(servers_with(&fleet, "redlock:a"), 0);
     finish(quick(&urls, &["wait", "--timeout", "0"])).exits(0);
+    assert_eq!(servers_with(&fleet, "redlock:a"), 0);
+}
+
+#[test]
+fn run_reports_a_missed_release_and_a_later_run_removes_its_key() {
+    let fleet = fleet(3);
+    let command = |arguments: &[&str]| at(&fleet.urls(), arguments);
+    let mut job = Process::start(command(&["run", "--takeover-delay", "10m", "a", "sh", "-c", "echo; cat"]));
+    job.line();
+    eventually("all nodes have the lock", || servers_with(&fleet, "redlock:a") == 3);
+
+    fleet.server(0).command(&["ACL", "SETUSER", "locker", "-@scripting"]).unwrap();
+    job.close_stdin();
+    job.finish().exits(0).reports("a node has missed the release");
+    fleet.server(0).command(&["ACL", "SETUSER", "locker", "+@scripting"]).unwrap();
+
+    age(&fleet);
+    finish(command(&["run", "-n", "a", "true"])).exits(0);
+    assert_eq!(servers_with(&fleet, "redlock:a"), 0);
+}
+
+#[test]
+fn command_that_status_prints_frees_only_the_dead_holders_lock() {
+    let fleet = fleet(3);
+    let command = |arguments: &[&str]| at(&fleet.urls(), arguments);
+    kill_holder(command, "10m");
+    age(&fleet);
+
+    let reason = &finish(command(&["status", "--json", "a"])).json()["locks"][0]["reason"];
+    assert_eq!(reason["code"], "takeover_delay");
+    assert!(reason["not_renewed_for_ms"].as_u64() > Some(300_000), "{reason}");
+
+    let advice = reason["why"].as_str().unwrap().split('`').nth(1).unwrap();
+    finish(command(&["status", "a"])).prints(advice);
+    finish(command(&["list"])).prints(advice);
+    finish(command(&["run", "-v", "-n", "a", "true"])).exits(1).reports(advice);
+
+    let words: Vec<_> = advice.split(' ').skip(1).collect();
+    finish(command(&words)).exits(0).prints("revoked: the lock has ended");
+
+    kill_holder(command, "10m");
+    finish(command(&words)).exits(1).reports("another fencing token");
+    assert_kept_for(command, Duration::from_secs(610));
 }
 
 #[test]

@@ -111,6 +111,19 @@ impl Locks {
         block_on(self.inner.force_revoke(name.as_ref()))
     }
 
+    /// As [`Locks::force_revoke_token`](crate::Locks::force_revoke_token); blocks until the lock has
+    /// ended.
+    ///
+    /// # Errors
+    /// As [`Locks::force_revoke_token`](crate::Locks::force_revoke_token).
+    pub fn force_revoke_token(
+        &self,
+        name: impl AsRef<[u8]>,
+        token: crate::FencingToken,
+    ) -> Result<Option<Holding>, RevokeError> {
+        block_on(self.inner.force_revoke_token(name.as_ref(), token))
+    }
+
     /// The same locks with the async API, for functions that take [`Locks`](crate::Locks).
     pub fn as_async(&self) -> &crate::Locks {
         &self.inner

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::api::election::describe_candidate;
 use crate::engine::hold::holder::Holder;
-use crate::engine::query::inspect::Holding;
-use crate::id::Readable;
+use crate::engine::query::inspect::{HoldReason, Holding};
+use crate::id::{LockName, Readable};
 use crate::node::ReaderEntry;
 
 impl fmt::Display for Holder {
@@ -40,6 +40,56 @@ impl Holding {
     /// is shown with its epoch and value. `None` if the holder did not describe itself.
     pub fn who(&self) -> Option<String> {
         self.holder.as_ref().map(Holder::to_string)
+    }
+
+    /// Says what keeps the lock, unless that is a live holder. If the lock stays for long, it also
+    /// names the command that frees it, such as `redlock revoke --force --token 17 migration`.
+    pub fn why(&self) -> Option<String> {
+        let reason = match &self.reason {
+            HoldReason::Live => return None,
+            HoldReason::AbandonedStep => "kept for an abandoned step".to_owned(),
+            HoldReason::NotRenewed { since } => format!("not renewed for {}", Seconds(*since)),
+            HoldReason::TakeoverDelay { since } => {
+                format!("not renewed for {}, and kept for its takeover delay", Seconds(*since))
+            }
+            HoldReason::Revoked { holder: Some(holder) } => format!("taken from {holder}"),
+            HoldReason::Revoked { holder: None } if self.stuck.is_none() => return None,
+            HoldReason::Revoked { holder: None } => "taken from an unidentified client".to_owned(),
+        };
+
+        let Some(name) = &self.stuck else { return Some(reason) };
+        Some(format!("{reason}; once its work has stopped, `{}` frees it", self.command_to_free(name)))
+    }
+
+    fn command_to_free(&self, name: &LockName) -> String {
+        let token = self.token.map(|token| format!(" --token {token}")).unwrap_or_default();
+        let (name, slot) = match name.permit() {
+            Some((semaphore, slot)) => (semaphore, format!(" --slot {slot}")),
+            None => (name.clone(), String::new()),
+        };
+
+        // A name that is displayed with escapes cannot be pasted into a shell.
+        let text = name.to_string();
+        let word = shlex::try_quote(&text).ok().filter(|_| text.as_bytes() == name.as_bytes());
+        let separator = if text.starts_with('-') { " --" } else { "" };
+        format!("redlock revoke --force{token}{slot}{separator} {}", word.as_deref().unwrap_or("NAME"))
+    }
+
+    fn write_holder(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.readers == 0 {
+            self.write_exclusive_holder(f)?;
+        } else {
+            self.write_readers(f)?;
+        }
+
+        if let Some(held_for) = self.held_for {
+            write!(f, " for {}", Seconds(held_for))?;
+        }
+
+        match self.remaining {
+            Some(remaining) => write!(f, ", {} left", Seconds(remaining)),
+            None => f.write_str(", without expiry"),
+        }
     }
 
     fn write_revocation(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -79,23 +129,12 @@ impl fmt::Display for Holding {
     /// For example `held by web-3 pid 812 for 4.2 s, 2.1 s left`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_revoked {
-            return self.write_revocation(f);
-        }
-
-        if self.readers == 0 {
-            self.write_exclusive_holder(f)?;
+            self.write_revocation(f)?;
         } else {
-            self.write_readers(f)?;
+            self.write_holder(f)?;
         }
 
-        if let Some(held_for) = self.held_for {
-            write!(f, " for {}", Seconds(held_for))?;
-        }
-
-        match self.remaining {
-            Some(remaining) => write!(f, ", {} left", Seconds(remaining)),
-            None => f.write_str(", without expiry"),
-        }
+        self.why().map_or(Ok(()), |why| write!(f, ", {why}"))
     }
 }
 

@@ -1,6 +1,11 @@
 //! A client that only reads.
 
-use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observer, Period, PeriodError};
+use std::sync::Arc;
+
+use crate::engine::strays;
+use crate::{
+    InvalidName, Leader, LeaderError, ListError, LockName, LockView, Locks, Observer, Period, PeriodError,
+};
 
 /// A client for dashboards and scripts, from
 /// [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
@@ -26,6 +31,17 @@ impl Inspector {
     /// [`ListError`] if the list may be incomplete.
     pub async fn list(&self) -> Result<Vec<LockView>, ListError> {
         self.0.list().await
+    }
+
+    /// The locks with a *stray key*, each with the address of a node that has one. That node has missed
+    /// the release of a long step or a takeover delay, and refuses the lock until its next use removes
+    /// the key. Like [`list`](Self::list), this scans all keys.
+    ///
+    /// # Errors
+    /// [`ListError`] if no quorum replies.
+    pub async fn stray_keys(&self) -> Result<Vec<(LockName, Arc<str>)>, ListError> {
+        let client = &self.0.client;
+        strays::find(&client.driver, client.settings.max_ttl.get()).await
     }
 
     /// As [`Locks::period`].

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::api::holding::Seconds;
 use crate::engine::fleet::report::in_one_line;
+use crate::engine::query::inspect::Holding;
 use crate::engine::revoke::Failure;
 use crate::id::{InvalidName, LockName, debug_as_message};
 use crate::node::NodeError;
@@ -63,13 +64,38 @@ pub enum RevokeError {
     /// minute, and more than three times this client's [TTL](crate::LocksBuilder::ttl).
     /// [`force_revoke`](crate::Locks::force_revoke) frees the lock sooner, and never returns this.
     #[error("{name} was revoked, but stays taken for another {}: it has a long step, takeover delay, TTL \
-         or minimum hold time; if its work has stopped, free it sooner with force_revoke (revoke --force) and the \
-         holder's configuration", Seconds(*remaining))]
+         or minimum hold time; if its work has stopped, free it sooner with force_revoke (revoke --force)", Seconds(*remaining))]
     TooLong {
         /// The lock.
         name: LockName,
         /// How long the nodes keep others out.
         remaining: Duration,
+    },
+    /// The lock was revoked, but cannot be freed early, because nothing shows how long its holder may
+    /// rely on it. That needs a store without the restart guard, and a holder of version 0.3, or one
+    /// without fencing on Redis or memcached.
+    #[error(
+        "{name} was revoked, but stays taken for another {}, because its holder has not stored how long it may \
+         rely on the lock; wait, or stop that holder and delete the lock's key on every node",
+        Seconds(*remaining)
+    )]
+    #[non_exhaustive]
+    UnknownValidity {
+        /// The lock.
+        name: LockName,
+        /// How long the nodes keep others out.
+        remaining: Duration,
+    },
+    /// The nodes do not show the given fencing token for the holder. Nothing was changed.
+    #[error(
+        "{name} was not revoked, because the nodes show another fencing token for it, or none: it is {holder}"
+    )]
+    #[non_exhaustive]
+    OtherHolder {
+        /// The lock.
+        name: LockName,
+        /// Its current holder.
+        holder: Box<Holding>,
     },
 }
 
@@ -83,6 +109,8 @@ impl RevokeError {
             Failure::TooFewNodes { needed, nodes } => Self::TooFewNodes { name, reached: 0, needed, nodes },
             Failure::Unconfirmed(nodes) => Self::Unconfirmed { name, nodes },
             Failure::TooLong(remaining) => Self::TooLong { name, remaining },
+            Failure::UnknownValidity(remaining) => Self::UnknownValidity { name, remaining },
+            Failure::OtherHolder(holder) => Self::OtherHolder { name, holder },
         }
     }
 }

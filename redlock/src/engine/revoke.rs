@@ -4,6 +4,8 @@
 //! others out until the key would have expired. A *forced* revocation releases it earlier, once the
 //! owner's validity has ended.
 
+mod targets;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +15,15 @@ use futures::future::{join, join_all};
 use crate::engine::core::ClientState;
 use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
-use crate::engine::hold::holder::HolderInfo;
 use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
-use crate::id::{Instant, LockName, Ttl};
-use crate::node::{
-    Description, Effect, LockMode, NodeError, OwnerId, ReleaseRequest, Released, Reply, RevokeRequest,
-};
+use crate::id::{FencingToken, Instant, LockName, Ttl};
+use crate::node::{Effect, NodeError, ReleaseRequest, Released, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
-use crate::protocol::safety::revoke::force::{self, Countdown};
-use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
+use crate::protocol::safety::revoke::force::Countdown;
+use crate::protocol::safety::revoke::{RevocationState, Targets};
 use crate::telemetry::log::Route;
+use targets::{ForcedTargets, Target, select_targets};
 
 /// A revocation gives up after this many inspections without progress.
 const MAX_STALLS: usize = 8;
@@ -49,6 +49,10 @@ pub(crate) enum Failure {
     Unconfirmed(Vec<NodeError>),
     /// The tombstones block the lock for this time, which is too long to wait.
     TooLong(Duration),
+    /// The same for a forced revocation, because the owner's longest validity is unknown.
+    UnknownValidity(Duration),
+    /// The holder lacks the fencing token that the caller has named. Nothing was written.
+    OtherHolder(Box<Holding>),
 }
 
 /// Revokes the lock, waits until its validity has ended, and returns its former holder. Returns
@@ -64,106 +68,55 @@ pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Optio
         view = inspect_all_nodes(driver, view.name, revoker.timeout).await;
     }
 
-    let (holding, targets) = find_holders(driver, &view)?;
+    let (holding, targets) = revoker.find_holders(&view)?;
     revoker.run(targets, view).await?;
     Ok(holding)
 }
 
 /// Like [`revoke`], but releases the tombstones once the validity has ended. That includes those of
-/// earlier revocations, and long keys without a quorum, even if nobody holds the lock.
-pub(crate) async fn force_revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
+/// earlier revocations, and long keys without a quorum, even if nobody holds the lock. With a `token`,
+/// it touches only the keys of that holder.
+pub(crate) async fn force_revoke(
+    client: &ClientState,
+    name: LockName,
+    token: Option<FencingToken>,
+) -> Result<Option<Holding>, Failure> {
     let revoker = Revoker::new(client)?;
     let driver = &client.driver;
-
     let mut view = inspect_with_retries(driver, name, revoker.timeout).await;
+
     // Any node may have an earlier tombstone.
     if view.nodes.iter().any(|node| !node.is_awaited) {
         view = inspect_all_nodes(driver, view.name, revoker.timeout).await;
     }
 
+    let ForcedTargets { holding, mut targets, mut minorities } = revoker.find_forced_targets(&view)?;
+    if let Some(token) = token {
+        if let Some(holder) = holding.as_ref().filter(|holder| !holder.has_token(token)) {
+            return Err(Failure::OtherHolder(Box::new(holder.clone())));
+        }
+
+        targets.retain(|target| target.holding.has_token(token));
+        minorities.retain(|target| target.holding.has_token(token));
+    }
+
     let snapshot = view.snapshot();
-    let max_ttl = client.settings.max_ttl.get();
-    let long_keys = force::long_keys(&snapshot, max_ttl);
-    let has_only_long_keys = !long_keys.is_empty() && force::has_only_long_keys(&snapshot, max_ttl);
-    let (holding, mut targets) = match find_holders(driver, &view) {
-        Err(Failure::TooFewNodes { .. }) if force::has_only_leftovers(&snapshot) || has_only_long_keys => {
-            (possible_holder(&view, &long_keys), Vec::new())
-        }
-        found => found?,
-    };
-
-    for (tombstone, is_reader) in force::leftovers(&snapshot) {
-        if !is_among(tombstone, &targets) {
-            targets.push(Target::new(driver, tombstone, mode_of(is_reader))?);
-        }
-    }
     for target in &mut targets {
-        target.countdown = Some(revoker.countdown());
-    }
-
-    let mut strays = Vec::new();
-    for (owner, is_reader) in long_keys {
-        if !is_among(owner, &targets) {
-            strays.push(Target::new(driver, owner, mode_of(is_reader))?);
-        }
+        let has_no_quorum = !snapshot.could_hold(Some((&target.revocation.token).into()));
+        let wait = target.max_validity.or_else(|| has_no_quorum.then(|| revoker.longest_round()));
+        target.countdown = wait.map(|time| revoker.countdown(time));
     }
 
     let name = view.name.clone();
-    let clearing = join_all(strays.into_iter().map(|stray| revoker.clear(stray, &name, &snapshot)));
+    let clearing = join_all(minorities.into_iter().map(|target| revoker.clear(target, &name, &snapshot)));
     let (revoked, cleared) = join(revoker.run(targets, view), clearing).await;
+
+    if let Err(Failure::TooLong(remaining)) = revoked {
+        return Err(Failure::UnknownValidity(remaining));
+    }
     revoked?;
     cleared.into_iter().collect::<Result<(), _>>()?;
     Ok(holding)
-}
-
-/// Describes an owner of long keys that may hold the lock, although it has no quorum of our nodes.
-/// It could use the other list of an open change.
-fn possible_holder(view: &LockView, owners: &[(OwnerId, bool)]) -> Option<Holding> {
-    let snapshot = view.snapshot();
-    let &(owner, is_reader) = owners.iter().find(|(owner, _)| snapshot.could_hold(Some(*owner)))?;
-
-    Some(if is_reader { view.describe_reader(owner) } else { Holding::of(view, owner) })
-}
-
-fn is_among(owner: OwnerId, targets: &[Target]) -> bool {
-    targets.iter().any(|target| owner.is_same_lease((&target.revocation.token).into()))
-}
-
-fn mode_of(is_reader: bool) -> LockMode {
-    if is_reader { LockMode::Shared } else { LockMode::Exclusive }
-}
-
-/// The owners to revoke, and their description for the result.
-fn find_holders(driver: &Driver, view: &LockView) -> Result<(Option<Holding>, Vec<Target>), Failure> {
-    // An owner is revoked even if it only might have a quorum. `view.holder()` can then be `None`,
-    // so fall back to the replies that name the owner.
-    let (holding, mode, owners) = match select_targets(view) {
-        Targets::Nobody => return Ok((None, Vec::new())),
-        Targets::TooFewNodes => {
-            return Err(Failure::TooFewNodes { needed: view.witnesses, nodes: view.doubts() });
-        }
-        Targets::Writer(owner) => {
-            let writer = view.holder().unwrap_or_else(|| Holding::of(view, owner));
-            (writer, LockMode::Exclusive, vec![owner])
-        }
-        Targets::Readers(owners) => {
-            // `Targets::Readers` is never empty.
-            let first = view.holder().unwrap_or_else(|| view.describe_reader(owners[0]));
-            (Holding { readers: owners.len(), ..first }, LockMode::Shared, owners)
-        }
-    };
-
-    let mut targets = Vec::new();
-    for owner in owners {
-        targets.push(Target::new(driver, owner, mode)?);
-    }
-    Ok((Some(holding), targets))
-}
-
-/// The owners that must be revoked, according to this inspection.
-fn select_targets(view: &LockView) -> Targets {
-    let has_writer = view.holder().is_some_and(|holder| holder.readers == 0);
-    revoke::targets(&view.snapshot(), has_writer)
 }
 
 /// The parameters of one revocation. They apply to every owner being revoked, of which a shared
@@ -171,22 +124,8 @@ fn select_targets(view: &LockView) -> Targets {
 struct Revoker<'a> {
     client: &'a ClientState,
     timeout: Duration,
-    description: Option<Description>,
     /// A time before the first inspection.
     started: Instant,
-}
-
-/// One owner that is being revoked.
-struct Target {
-    revocation: Revocation,
-    mode: LockMode,
-    /// Set if the revocation is forced.
-    countdown: Option<Countdown>,
-    /// Whether a tombstone may have been written.
-    effect: Effect,
-    /// The number of attempts that made no progress, not counting those that just waited for
-    /// tombstones to expire.
-    stalls: usize,
 }
 
 impl<'a> Revoker<'a> {
@@ -196,20 +135,19 @@ impl<'a> Revoker<'a> {
             return Err(Failure::Unsupported(node));
         }
 
-        // The tombstones describe this process, so that others can see who has revoked the lock.
-        let description = HolderInfo::new(client.host_and_pid.clone(), None).now(env).description();
         let timeout = client.settings.node_timeout(client.settings.ttl);
-        Ok(Self { client, timeout, description, started: env.now() })
+        Ok(Self { client, timeout, started: env.now() })
     }
 
-    fn countdown(&self) -> Countdown {
-        let ClientState { driver, settings, .. } = self.client;
-        Countdown::new(
-            driver.nodes().len(),
-            settings.max_ttl.get(),
-            settings.drift_factor,
-            driver.protections,
-        )
+    /// The wait for an owner that has neither a quorum nor a stamp. Only an acquire round can rely on
+    /// its keys, and that is short.
+    fn longest_round(&self) -> Duration {
+        self.client.settings.max_ttl.get()
+    }
+
+    fn countdown(&self, max_validity: Duration) -> Countdown {
+        let driver = &self.client.driver;
+        Countdown::new(driver.nodes().len(), max_validity, driver.drift, driver.protections)
     }
 
     /// Removes the long keys of an owner that has no quorum. That owner may yet get one, as in the
@@ -219,7 +157,8 @@ impl<'a> Revoker<'a> {
         let nodes = stray.revocation.nodes_with_key(seen);
         let mut failures = self.write_tombstones(&mut stray, name, nodes.clone(), Duration::ZERO).await;
 
-        let mut countdown = self.countdown();
+        let mut countdown =
+            self.countdown(stray.max_validity.map_or(self.longest_round(), |time| time.max(Ttl::MIN)));
         self.sight(&stray, name, &mut countdown).await;
         driver.env.sleep_until(driver.env.now().saturating_add(countdown.length())).await;
         let asked = driver.env.now();
@@ -433,7 +372,7 @@ impl<'a> Revoker<'a> {
             RevokeRequest::new(name.clone(), target.revocation.token, ttl, now.saturating_add(self.timeout));
         request.mode = target.mode;
         request.retention = settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION);
-        request.description.clone_from(&self.description);
+        request.description.clone_from(&target.description);
 
         let replies = driver.revoke(nodes, &request, self.timeout).await;
         log_round(driver, name, now, &replies);
@@ -480,56 +419,4 @@ fn log_release(driver: &Driver, name: &LockName, started: Instant, replies: &[In
         let describe = |reply: &Released| if reply.was_held { "released" } else { "no tombstone" }.to_owned();
         describe_reply(replies, node, describe).unwrap_or_else(|| NOT_SENT.to_owned())
     });
-}
-
-impl Target {
-    /// Starts tracking an owner. Fails if it has no owner token, which is needed to derive its
-    /// tombstone.
-    fn new(driver: &Driver, owner: OwnerId, mode: LockMode) -> Result<Self, Failure> {
-        let token = owner.token().ok_or(Failure::Foreign)?;
-        let revocation = Revocation::new(token, driver.nodes().len(), driver.env.now());
-
-        Ok(Self { revocation, mode, countdown: None, effect: Effect::None, stalls: 0 })
-    }
-
-    /// Counts an attempt without progress, and fails if there were too many.
-    fn count_stall(&mut self, view: &LockView, failures: Vec<NodeError>) -> Result<(), Failure> {
-        self.stalls += 1;
-        if self.stalls < MAX_STALLS {
-            return Ok(());
-        }
-
-        let causes = if failures.is_empty() { view.doubts() } else { failures };
-        Err(Failure::Unconfirmed(causes))
-    }
-
-    /// Whether a node shows the owner's key or its tombstone.
-    fn is_stored(&self, seen: &Snapshot) -> bool {
-        seen.nodes.iter().any(|node| node.key_of((&self.revocation.token).into()).is_some())
-    }
-
-    /// How much longer the tombstones will keep other clients from reaching a quorum. `None` if the
-    /// replies show too few tombstones to block one.
-    fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
-        let mut left: Vec<_> =
-            seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();
-
-        // A quorum is possible again as soon as fewer than `blocking` tombstones are left.
-        left.sort_unstable();
-        left.into_iter().nth_back(seen.quorum.blocking() - 1)
-    }
-
-    /// Whether all that is left is to wait: the owner has lost its quorum, but the tombstones have
-    /// not expired yet.
-    fn is_waiting(&self, seen: &Snapshot, now: Instant) -> bool {
-        let keys = seen.count(|node| self.revocation.key(node).is_some());
-        if keys >= seen.quorum.size() {
-            return false;
-        }
-
-        // Keep waiting even if no reply shows a tombstone, because one may be on a node that is
-        // silent now.
-        let may_be_unseen = self.effect == Effect::Unknown && now < self.revocation.expires;
-        may_be_unseen || seen.nodes.iter().any(|node| self.revocation.tombstone(node).is_some())
-    }
 }

@@ -104,6 +104,10 @@
 //! | **long_keys** | | | |
 //! | A new node set settles only if each key that outlasts `maxExpiration` is on a quorum of it, or blocks nobody | `long_keys::time_without_quorum` | | `new_set_does_not_settle_while_a_long_key_lacks_its_quorum` |
 //! | A rolling restart goes on only if each such key has a node to spare | `long_keys::time_without_spare` | | `restart_needs_a_spare_key_or_a_quarantine_that_covers_the_rest` |
+//! | **stamp, strays** | | | |
+//! | The age of a key allows for rounding and drift | `Stamp::certain_age` | | `certain_age_allows_for_rounding_and_drift` |
+//! | Any client removes a long key once a quorum has lacked its owner twice | `Suspects::observe`, `strays::is_outvoted` | `stray_removal` | `scenarios::missed_release`, `key_is_stray_only_if_a_quorum_lacks_its_owner` |
+//! | It does so only after the owner's acquire round has ended | `strays::rest_of_round` | `stray_round` | `scenarios::slow_long_acquire` |
 //! | **membership** | | | |
 //! | Only an address in the roster gets a marker | `membership::judge`, `RosterCheck::excludes` | `roster` | `scenarios::edited_list` |
 //! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
@@ -130,6 +134,7 @@
 //! | **revoke** | | | |
 //! | A revocation writes only if it can stop every possible holder | `revoke::targets` | | `every_possible_holder_is_a_target` |
 //! | Tombstones are released only after enough nodes have had them for `maxExpiration`, without a gap | `Countdown::observe` | `revoke_wait` | `scenarios::forced_too_early` |
+//! | That wait is as long as the holder's own longest validity, unless the nodes prove its end | `force::max_validity`, `LeaseMachine::stamp` | | `validity_is_known_only_from_a_stamp_or_a_marker`, `validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_long` |
 //! | A tombstone outlasts the key | `Revocation::missing_tombstones` | | `tombstone_outlasts_the_key_and_spares_others` |
 //!
 //! # Files outside
@@ -157,7 +162,8 @@
 //! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/restart_guard/evidence.rs`, `engine/fleet/voting/restart_guard/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
-//! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
+//! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs`, `engine/revoke/targets.rs` | Replies become a `Snapshot` | | |
+//! | `engine/strays.rs`, `engine/hold/holder.rs` | Only the keys of a stray owner are released, and a stamp is read as it was written | | `stored_form_of_a_stamp_is_stable` |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
 //! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/eviction.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
@@ -239,8 +245,10 @@ pub(crate) mod replacement;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
+pub(crate) mod stamp;
 pub(crate) mod step;
 pub(crate) mod stop;
+pub(crate) mod strays;
 #[cfg(test)]
 mod tests;
 pub(crate) mod validation;

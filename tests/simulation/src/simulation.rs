@@ -11,6 +11,7 @@
 //! | `faults.rs`, `network.rs` | inject faults |
 //! | `operators/` | change the node set, edit lists, move addresses, restart servers, run `init` and `wait`, and follow the advice in messages |
 //! | `recovery.rs` | ends every run: the service must return by itself |
+//! | `strays.rs` | lets nodes miss the releases of long keys, which must disappear afterwards |
 //! | `address.rs` | connects a process to the server behind an address |
 //! | `reader.rs`, `eager.rs` | run the callbacks of `Node::submit`, also before it returns |
 //! | `spy.rs`, `watched.rs` | report requests at the client and at the node |
@@ -59,6 +60,7 @@ mod sets;
 mod setting;
 mod situations;
 mod spy;
+mod strays;
 mod watched;
 mod workload;
 mod world;

@@ -31,6 +31,7 @@ codes! {
     QUEUE_FAILS = "queue-fails",
     RENEWAL_FAILS = "renewal-fails",
     SHARED_LOCK_FAILS = "shared-lock-fails",
+    STRAY_KEY = "stray-key",
     WAKEUPS_FAIL = "wakeups-fail",
 }
 

@@ -76,6 +76,25 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].held_for_ms", "how long the holder has held the lock"),
     ("locks[].remaining_ms", "how long a quorum keeps the lock unless it is renewed"),
     ("locks[].token", "the greatest token that a quorum knows; the holder's is this or smaller"),
+    (
+        "locks[].reason.code",
+        "why the lock is taken: live, abandoned_step, not_renewed, takeover_delay or revoked",
+    ),
+    (
+        "locks[].reason.why",
+        "the same in words, with the command that frees a lock whose holder is gone; null if live",
+    ),
+    (
+        "locks[].reason.not_renewed_for_ms",
+        "the time since the last renewal, if the holder has stopped renewing",
+    ),
+    (
+        "locks[].reason.revoked_holder.host",
+        "the machine of the holder that was revoked; holder is then the client that revoked it",
+    ),
+    ("locks[].reason.revoked_holder.pid", "its process id"),
+    ("locks[].reason.revoked_holder.since_ms", "when it acquired the lock"),
+    ("locks[].reason.revoked_holder.text", "its description"),
     ("locks[].votes", "how many nodes have granted the lock to the holder"),
     ("locks[].shared", "whether readers hold it; holder is then the oldest reader, and token is null"),
     (
@@ -88,6 +107,16 @@ const STATUS: &[(&str, &str)] = &[
     ("locks[].readers[].holder.text", "its description"),
     ("locks[].readers[].held_for_ms", "how long it has held the lock"),
     ("locks[].readers[].remaining_ms", "how long a quorum keeps this reader unless it renews"),
+    ("locks[].readers[].reason.code", "why this reader has the lock, as above"),
+    ("locks[].readers[].reason.why", "the same in words"),
+    (
+        "locks[].readers[].reason.not_renewed_for_ms",
+        "the time since its last renewal, if it has stopped renewing",
+    ),
+    ("locks[].readers[].reason.revoked_holder.host", "the machine of the reader that was revoked"),
+    ("locks[].readers[].reason.revoked_holder.pid", "its process id"),
+    ("locks[].readers[].reason.revoked_holder.since_ms", "when it acquired the lock"),
+    ("locks[].readers[].reason.revoked_holder.text", "its description"),
     ("locks[].readers[].votes", "how many nodes have this reader"),
     ("locks[].waiters", "how many clients are in the wait queue, 64 at most; null if unknown"),
     ("locks[].nodes[].address", "the node"),

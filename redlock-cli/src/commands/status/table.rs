@@ -199,7 +199,11 @@ fn held_summary(lock: &LockView, name: &str, holding: &Holding) -> String {
         return format!("{name}: {holding}\n");
     }
     if holding.readers > 0 {
-        let lines: String = lock.readers().iter().map(|reader| reader_line(reader, nodes)).collect();
+        let lines: String = lock
+            .readers()
+            .iter()
+            .map(|reader| reader_line(reader, nodes) + &why_line(reader, "    "))
+            .collect();
         return format!("{name}: shared by {}\n{lines}", count_readers(holding.readers));
     }
 
@@ -217,7 +221,12 @@ fn held_summary(lock: &LockView, name: &str, holding: &Holding) -> String {
     }
 
     let holder = holding.who().unwrap_or_else(|| "an unidentified client".to_owned());
-    format!("{name}: held by {holder}\n  {}\n", figures.join(", "))
+    format!("{name}: held by {holder}\n  {}\n{}", figures.join(", "), why_line(holding, "  "))
+}
+
+/// What keeps the lock. Empty for a live holder. It is never wrapped, because it may have a command.
+fn why_line(holding: &Holding, indent: &str) -> String {
+    holding.why().map(|why| format!("{indent}{why}\n")).unwrap_or_default()
 }
 
 fn count_readers(count: usize) -> String {

@@ -46,6 +46,8 @@ pub(crate) struct Job {
     /// Whether processes that the command leaves behind run on without the lock, which is released
     /// at once.
     pub(crate) leaves_services: bool,
+    /// Whether the command has an end to reach. A leader's has none, so a stop does not cut it short.
+    pub(crate) must_finish: bool,
     /// The time after which the command is stopped.
     pub(crate) max_time: Option<Duration>,
     /// The value of `renewLimit`. It is only used in a message.
@@ -60,7 +62,15 @@ impl Job {
         let name = semaphore.as_ref().unwrap_or(lock);
 
         let lock_name = OsStr::from_bytes(name.as_bytes()).to_owned();
-        Self { command_line, lock_name, slot, leaves_services: false, max_time: None, renew_limit: None }
+        Self {
+            command_line,
+            lock_name,
+            slot,
+            leaves_services: false,
+            must_finish: false,
+            max_time: None,
+            renew_limit: None,
+        }
     }
 
     /// Starts the process that becomes the command, in this group or else in the keeper's. With a

@@ -138,6 +138,7 @@ enum Leftovers {
 pub(super) struct Lifecycle {
     margins: Margins,
     renew_limit: Option<Duration>,
+    must_finish: bool,
     started: Instant,
     max_time: MaxTime,
     /// Whether the command was stopped because it had stalled, or somebody else has killed it.
@@ -163,6 +164,7 @@ impl Lifecycle {
         Self {
             margins,
             renew_limit: job.renew_limit,
+            must_finish: job.must_finish,
             started: now,
             has_failed: false,
             leftovers: Leftovers::Irrelevant,
@@ -360,10 +362,20 @@ impl Lifecycle {
         self.is_given_up || (!has_processes && reporter.is_none())
     }
 
-    /// Whether the command was interrupted against its will, so that its requests may still be in
-    /// flight. A stop that the user has requested, by a signal or `--max-time`, does not count.
+    /// Whether the command was interrupted, so that its requests may still be in flight.
     pub(super) fn was_cut_short(&self) -> bool {
-        self.reason != EndReason::Normal || self.has_failed
+        self.reason != EndReason::Normal || self.has_failed || (self.must_finish && self.was_stopped())
+    }
+
+    /// Whether a signal or `--max-time` has kept the command from succeeding. The signal may also have
+    /// gone to the command alone.
+    fn was_stopped(&self) -> bool {
+        let code = self.command_exit_code();
+        let is_code_of = |signal: Signal| code == exit::signal_code(signal.as_raw());
+
+        let has_died_of_a_stop =
+            [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM].into_iter().any(is_code_of);
+        has_died_of_a_stop || (self.stop_signal.is_some() && code != 0)
     }
 
     /// Whether running processes need the lock. With `--close`, only the command itself does.
@@ -406,7 +418,10 @@ impl Lifecycle {
         if self.max_time == MaxTime::Exceeded {
             return exit::TIMED_OUT;
         }
+        self.command_exit_code()
+    }
 
+    fn command_exit_code(&self) -> u8 {
         match self.exit_code {
             // A process that was killed or stopped has not finished its work, so this is no success.
             Some(0) if self.stop.stage() == Stage::Killed => killed_code(),

@@ -22,7 +22,9 @@ enum Keys {
     Released,
     /// They stay with a takeover delay, and are released without one.
     Delayed,
-    /// The same, but so late that a release cannot be told from their expiry.
+    /// The same for `run`. `elect` releases them.
+    DelayedForJobs,
+    /// The same as `Delayed`, but so late that a release cannot be told from their expiry.
     DelayedOrExpired,
     Kept,
 }
@@ -116,11 +118,15 @@ impl Table {
             let ran = process.finish();
             let is_kept = || owner(&self.fleet, &name).as_ref() == Some(&first_owner);
 
+            let is_leader = name.starts_with("elect");
+            let has_delay = has_delay && !(is_leader && matches!(keys, Keys::DelayedForJobs));
             match (keys, has_delay) {
-                (Keys::Kept, _) | (Keys::Delayed | Keys::DelayedOrExpired, true) => {
+                (Keys::Kept, _) | (Keys::Delayed | Keys::DelayedForJobs | Keys::DelayedOrExpired, true) => {
                     assert!(is_kept(), "{name} was released: {ran}");
                 }
-                (Keys::Released, _) | (Keys::Delayed, false) => assert!(!is_kept(), "{name} is kept: {ran}"),
+                (Keys::Released, _) | (Keys::Delayed | Keys::DelayedForJobs, false) => {
+                    assert!(!is_kept(), "{name} is kept: {ran}")
+                }
                 (Keys::DelayedOrExpired, false) => eventually("the key is gone", || !is_kept()),
             }
         }
@@ -142,20 +148,50 @@ fn job_that_exits_releases_at_once() {
 }
 
 #[test]
-fn requested_stop_releases_at_once() {
+fn requested_stop_delays_the_next_job_but_no_leader() {
     let table = Table::start(BOTH, "", &[]);
     table.signal(Signal::TERM);
     table.await_jobs();
-    table.assert_keys(Keys::Released);
+    table.assert_keys(Keys::DelayedForJobs);
 }
 
 #[test]
-fn requested_stop_that_needs_a_kill_releases_at_once() {
+fn requested_stop_that_needs_a_kill_delays_only_the_next_job() {
     let deaf = ["sh", "-c", "trap '' TERM; echo $$; exec cat"];
     let table = Table::start_with(BOTH, "", &["--stop-timeout", "0.1"], &deaf, |command| command);
     table.signal(Signal::TERM);
     table.await_report("killing it");
+    table.assert_keys(Keys::DelayedForJobs);
+}
+
+#[test]
+fn job_that_is_stopped_and_exits_with_0_releases_at_once() {
+    let tidy = ["sh", "-c", "trap 'exit 0' TERM; echo $$; while :; do sleep 0.1; done"];
+    let table = Table::start_with(BOTH, "", &[], &tidy, |command| command);
+    table.signal(Signal::TERM);
+    table.await_jobs();
     table.assert_keys(Keys::Released);
+
+    let table = Table::start_with(&["run"], "", &["--max-time", "3"], &tidy, |command| command);
+    table.await_report("--max-time");
+    table.assert_keys(Keys::Released);
+}
+
+#[test]
+fn job_that_fails_by_itself_releases_at_once() {
+    let failing = ["sh", "-c", "echo $$; cat; exit 3"];
+    let mut table = Table::start_with(&["run"], "", &[], &failing, |command| command);
+    table.holders.iter_mut().for_each(|holder| holder.process.close_stdin());
+    table.await_exits();
+    table.assert_keys(Keys::Released);
+}
+
+#[test]
+fn stop_signal_to_the_command_alone_delays_only_the_next_job() {
+    let table = Table::start(BOTH, "", &[]);
+    table.holders.iter().for_each(|holder| send(holder.job, Signal::TERM));
+    table.await_exits();
+    table.assert_keys(Keys::DelayedForJobs);
 }
 
 #[test]
@@ -183,13 +219,13 @@ fn minimum_hold_time_does_not_hide_the_delay_of_a_killed_job() {
 }
 
 #[test]
-fn job_that_is_killed_after_a_requested_stop_releases_at_once() {
+fn kill_after_a_requested_stop_delays_only_the_next_job() {
     let slow = ["sh", "-c", "trap 'echo stopping >&2' TERM; echo $$; while :; do sleep 0.1; done"];
     let table = Table::start_with(BOTH, "", &[], &slow, |command| command);
     table.signal(Signal::TERM);
     table.await_report("stopping");
     table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
-    table.assert_keys(Keys::Released);
+    table.assert_keys(Keys::DelayedForJobs);
 }
 
 /// That is how an outer `redlock run` ends an inner one.
@@ -209,10 +245,10 @@ fn requested_stop_in_an_outage_delays_the_next_holder() {
 }
 
 #[test]
-fn max_time_releases_at_once() {
+fn max_time_delays_the_next_job() {
     let table = Table::start(&["run"], "", &["--max-time", "3"]);
     table.await_report("--max-time");
-    table.assert_keys(Keys::Released);
+    table.assert_keys(Keys::DelayedForJobs);
 }
 
 #[test]

@@ -34,7 +34,10 @@ fn busy(left: [Option<u64>; 3], holder: Option<Option<u64>>) -> AcquireError {
         token: None,
         votes: 2,
         is_revoked: false,
+        reason: crate::HoldReason::Live,
         is_own: false,
+        stuck: None,
+        tokens: 1,
     };
     AcquireError::Busy {
         name: LockName::new("account:9").unwrap(),

@@ -47,6 +47,7 @@ impl ClientState {
             let drained = async {
                 self.renewal.emptied().await;
                 self.driver.all_settled().await;
+                self.driver.strays.checked().await;
                 self.driver.close_idle_sessions().await;
                 self.refills.finished().await;
             };

@@ -1,13 +1,26 @@
 //! How a holder describes itself on the nodes, and how others read it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::env::{Env, host_name};
 use crate::id::shortened;
 use crate::node::Description;
+use crate::protocol::safety::stamp::{Stamp, StampKind};
 
 /// A longer host name is cut off.
 const MAX_HOST_BYTES: usize = 255;
+/// A reader's entry has little room, and a description that is cut within its stamp would lose it.
+const MAX_STAMPED_HOST_BYTES: usize = 100;
+/// The start of a revoker's text.
+const FORMER_HOLDER: &str = "the lock of ";
+const STAMP_KINDS: [(&str, StampKind); 5] = [
+    ("ttl", StampKind::Ttl),
+    ("delay", StampKind::TakeoverDelay),
+    ("step", StampKind::LongStep),
+    ("abandoned", StampKind::AbandonedStep),
+    ("revoked", StampKind::Revoked),
+];
 
 /// The holder of a lock, as it describes itself. Use it for information only, never for decisions:
 /// clocks differ, host names repeat, and clients of other libraries do not describe themselves.
@@ -43,14 +56,71 @@ impl From<&Description> for Holder {
     }
 }
 
+impl Holder {
+    /// Splits the description on a tombstone into that of the revoker and that of the former holder.
+    pub(crate) fn split_revoker(mut self) -> (Self, Option<Self>) {
+        let former =
+            self.text.strip_prefix(FORMER_HOLDER).map(|stored| Self::from(&Description::new(stored)));
+        if former.is_some() {
+            self.text.clear();
+        }
+        (self, former)
+    }
+
+    /// The text of a revoker's description, which keeps this former holder.
+    pub(crate) fn as_former(&self) -> Arc<str> {
+        let Self { host, pid, since, text } = self;
+        match pid.zip(*since) {
+            Some((pid, since)) => format!("{FORMER_HOLDER}{host} {pid} {since} {text}").into(),
+            None => format!("{FORMER_HOLDER} {text}").into(),
+        }
+    }
+}
+
+/// The stamp in a description.
+pub(crate) fn stamp_of(description: &Description) -> Option<Stamp> {
+    let (host, _) = description.as_str().split_once(' ')?;
+    split_stamp(host).1
+}
+
+/// Parses `HOST#KIND:KEY_TIME:TTL:MAX_VALIDITY:TOKENS`, with times in milliseconds. Version 0.3 takes
+/// all that for the host, which it only displays. It would misread a stamp in the text.
+fn split_stamp(field: &str) -> (&str, Option<Stamp>) {
+    let parse = |stamp: &str| {
+        let (name, numbers) = stamp.split_once(':')?;
+        let &(_, kind) = STAMP_KINDS.iter().find(|(known, _)| *known == name)?;
+        let numbers: Vec<u64> = numbers.split(':').map(str::parse).collect::<Result<_, _>>().ok()?;
+
+        let &[key_time, ttl, max_validity, tokens] = &numbers[..] else { return None };
+        let [key_time, ttl, max_validity] = [key_time, ttl, max_validity].map(Duration::from_millis);
+        Some(Stamp { kind, key_time, ttl, max_validity, tokens })
+    };
+
+    let stamped = field.rsplit_once('#').and_then(|(host, stamp)| Some((host, Some(parse(stamp)?))));
+    stamped.unwrap_or((field, None))
+}
+
+fn format_stamp(stamp: Stamp) -> String {
+    let Stamp { kind, key_time, ttl, max_validity, tokens } = stamp;
+    let name = STAMP_KINDS.iter().find(|(_, known)| *known == kind).map_or("", |(name, _)| name);
+
+    // Round in the direction in which a reader waits longer.
+    let [ttl, max_validity] = [ttl, max_validity].map(|time| time.as_nanos().div_ceil(1_000_000));
+    format!("#{name}:{}:{ttl}:{max_validity}:{tokens}", key_time.as_millis())
+}
+
 /// Parses a description with a host, a process id and a start time. Its text is optional.
 fn parse_fields(stored: &str) -> Option<Holder> {
     let mut fields = stored.splitn(4, ' ');
-    let host = fields.next()?;
+    let (host, _) = split_stamp(fields.next()?);
     let pid = fields.next()?.parse().ok()?;
     let since = fields.next()?.parse().ok()?;
     let text = fields.next().unwrap_or_default();
 
+    // A holder that does not describe itself has these fields only for its stamp.
+    if host.is_empty() {
+        return Some(Holder { text: text.to_owned(), ..Holder::default() });
+    }
     Some(Holder { host: host.to_owned(), pid: Some(pid), since: Some(since), text: text.to_owned() })
 }
 
@@ -94,6 +164,24 @@ impl HolderInfo {
         Self { text: Some(text).filter(|text| !text.is_empty()), ..self.clone() }
     }
 
+    /// As [`description`](Self::description), with a stamp if there is one.
+    #[inline]
+    pub(crate) fn stamped(&self, stamp: Option<Stamp>) -> Option<Description> {
+        match stamp {
+            None => self.description(),
+            Some(stamp) => Some(self.with_stamp(stamp)),
+        }
+    }
+
+    #[cold]
+    fn with_stamp(&self, stamp: Stamp) -> Description {
+        let (host, pid) =
+            self.host_and_pid.as_deref().and_then(|both| both.split_once(' ')).unwrap_or(("", "0"));
+        let host = shortened(host, MAX_STAMPED_HOST_BYTES);
+        let text = self.text.as_deref().unwrap_or_default();
+        Description::new(format!("{host}{} {pid} {} {text}", format_stamp(stamp), self.since))
+    }
+
     /// The text to store; `None` if there is nothing to describe.
     pub(crate) fn description(&self) -> Option<Description> {
         let mut digits = itoa::Buffer::new();
@@ -135,6 +223,48 @@ mod tests {
         assert_eq!(holder.to_string(), "\"two  words \"");
         assert!(info.with_text("".into()).description().is_none());
         assert!(!HolderInfo::of_process(1).starts_with(' '));
+    }
+
+    #[test]
+    fn stamp_leaves_the_holder_as_it_was() {
+        let [key_time, ttl, max_validity] = [3_610_000, 10_000, 30_000].map(Duration::from_millis);
+        for host_and_pid in [Some("web#3 812"), None] {
+            let info = HolderInfo {
+                host_and_pid: host_and_pid.map(Arc::from),
+                text: Some("a#b c".into()),
+                since: 7,
+            };
+            let plain = info.description().unwrap();
+            assert_eq!(stamp_of(&plain), None);
+
+            for (_, kind) in STAMP_KINDS {
+                let stamp = Stamp { kind, key_time, ttl, max_validity, tokens: 65 };
+                let stamped = info.stamped(Some(stamp)).unwrap();
+                assert_eq!((Holder::from(&stamped), stamp_of(&stamped)), (Holder::from(&plain), Some(stamp)));
+            }
+        }
+    }
+
+    #[test]
+    fn stored_form_of_a_stamp_is_stable() {
+        let stamp = stamp_of(&Description::new("web-3#delay:3610000:10000:30000:65 812 7 text")).unwrap();
+        assert_eq!(format_stamp(stamp), "#delay:3610000:10000:30000:65");
+
+        for unknown in
+            ["web-3#later:1:2:3:4 812 7", "web-3#step:1:2:3 812 7", "web-3#step:1:2:3:4", " x#step:1:2:3:4 1"]
+        {
+            assert_eq!(stamp_of(&Description::new(unknown)), None, "{unknown}");
+        }
+    }
+
+    #[test]
+    fn revoker_keeps_the_former_holder() {
+        for former in [read("runner-7 812 5 psql -c x"), read(" only a text")] {
+            let revoker =
+                HolderInfo::new(Some("laptop 9".into()), Some(former.as_former())).description().unwrap();
+            assert_eq!(Holder::from(&revoker).split_revoker(), (read("laptop 9 0"), Some(former)));
+        }
+        assert_eq!(read("laptop 9 0 text").split_revoker(), (read("laptop 9 0 text"), None));
     }
 
     #[test]

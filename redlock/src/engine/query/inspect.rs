@@ -17,16 +17,17 @@ use std::time::Duration;
 
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::{RejectedReply, ReplyStatus};
+use crate::engine::hold::holder::stamp_of;
 use crate::id::LockName;
 use crate::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason};
 use crate::protocol::Quorum;
 use crate::protocol::safety::query::{Content, Key, NodeReply, Snapshot};
 
 pub use fleet::{FleetView, NodeState};
-pub use holding::Holding;
+pub use holding::{HoldReason, Holding};
 pub use list::ListError;
 pub(crate) use list::list;
-pub(crate) use long_keys::{LongKeys, lock_without_spare};
+pub(crate) use long_keys::LongKeys;
 pub(crate) use rounds::{
     inspect, inspect_all_nodes, inspect_when_connected, inspect_with_rank, inspect_with_retries,
 };
@@ -317,8 +318,11 @@ impl NodeView {
 /// The owners that a reply shows, in the form that the safety rules take.
 fn content(reply: &Inspection) -> Content {
     if !reply.readers.is_empty() {
-        let keys =
-            reply.readers.iter().map(|reader| Key { owner: reader.owner, remaining: Some(reader.remaining) });
+        let keys = reply.readers.iter().map(|reader| Key {
+            owner: reader.owner,
+            remaining: Some(reader.remaining),
+            stamp: reader.description.as_ref().and_then(stamp_of),
+        });
         return Content::Readers(keys.collect());
     }
     if !reply.held {
@@ -326,7 +330,10 @@ fn content(reply: &Inspection) -> Content {
     }
 
     match reply.owner {
-        Some(owner) => Content::Writer(Key { owner, remaining: reply.remaining }),
+        Some(owner) => {
+            let stamp = reply.description.as_ref().and_then(stamp_of);
+            Content::Writer(Key { owner, remaining: reply.remaining, stamp })
+        }
         None => Content::Anonymous,
     }
 }

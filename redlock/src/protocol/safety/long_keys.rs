@@ -7,18 +7,19 @@
 use std::time::Duration;
 
 use super::query::{Content, Key};
+use super::stamp::MAX_SKEW;
 use crate::id::OwnerId;
 use crate::protocol::Quorum;
-
-/// Keys whose remaining times differ by at most this much count as ending together. One request
-/// reaches the nodes at different times, and so does the read. Stores that count whole seconds add
-/// up to three.
-const MAX_SKEW: Duration = Duration::from_secs(4);
 
 /// Whether a key outlasts `max_ttl`. One without an owner token or an expiry belongs to another
 /// program.
 pub(crate) fn is_long(key: &Key, max_ttl: Duration) -> bool {
-    key.owner.token().is_some() && key.remaining > Some(max_ttl.saturating_add(MAX_SKEW))
+    key.owner.token().is_some() && outlasts(key.remaining, max_ttl)
+}
+
+/// Whether this remaining time is that of a long key.
+pub(crate) fn outlasts(remaining: Option<Duration>, max_ttl: Duration) -> bool {
+    remaining > Some(max_ttl.saturating_add(MAX_SKEW))
 }
 
 /// The owners that have a long key on any of these nodes.
@@ -96,7 +97,7 @@ mod tests {
     const SILENT: u64 = u64::MAX;
 
     fn key(owner: OwnerToken, seconds: u64) -> Key {
-        Key { owner: OwnerId::from(&owner), remaining: Some(Duration::from_secs(seconds)) }
+        Key { owner: OwnerId::from(&owner), remaining: Some(Duration::from_secs(seconds)), stamp: None }
     }
 
     fn nodes(seconds: &[u64]) -> Vec<Content> {

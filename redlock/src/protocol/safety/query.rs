@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use super::stamp::Stamp;
 use super::validation::Rejection;
 use crate::id::{MemoryStatus, OwnerId};
-use crate::protocol::Quorum;
+use crate::protocol::{DriftFactor, Quorum};
 
 /// The key of a writer, the entry of a reader, or the tombstone of either.
 /// A tombstone replaces the owner token of a revoked lock.
@@ -12,6 +13,14 @@ use crate::protocol::Quorum;
 pub(crate) struct Key {
     pub(crate) owner: OwnerId,
     pub(crate) remaining: Option<Duration>,
+    pub(crate) stamp: Option<Stamp>,
+}
+
+impl Key {
+    /// The time for which the node has certainly granted nothing to the owner. Zero without a stamp.
+    pub(crate) fn certain_age(&self, drift: DriftFactor) -> Duration {
+        self.stamp.zip(self.remaining).map_or(Duration::ZERO, |(stamp, left)| stamp.certain_age(left, drift))
+    }
 }
 
 /// What a node stores for one lock name.
@@ -100,6 +109,25 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     pub(crate) fn count(&self, is_counted: impl Fn(&NodeReply) -> bool) -> usize {
         self.nodes.iter().filter(|node| is_counted(node)).count()
+    }
+
+    /// The owners of the wanted keys, each once, and whether each is a reader.
+    pub(crate) fn owners_of(&self, is_wanted: impl Fn(&Key) -> bool) -> Vec<(OwnerId, bool)> {
+        let mut found = Vec::new();
+        for node in &self.nodes {
+            let is_reader = matches!(node.content, Content::Readers(_));
+            for key in node.keys() {
+                if is_wanted(key) && !found.contains(&(key.owner, is_reader)) {
+                    found.push((key.owner, is_reader));
+                }
+            }
+        }
+        found
+    }
+
+    /// The keys and tombstones of this owner on all nodes.
+    pub(crate) fn keys_of(&self, owner: OwnerId) -> impl Iterator<Item = Key> {
+        self.nodes.iter().filter_map(move |node| node.key_of(owner))
     }
 
     /// The number of nodes that may have granted to this owner. `None` stands for an owner that

@@ -13,9 +13,11 @@ use redlock::{AcquireError, Instant, RunError};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
-use super::fixture::NAME;
-use super::{Finding, Fixture, Result, Scenario, bad, bad_if, scenario};
+use super::fixture::{KEY, NAME};
+use super::{Finding, Fixture, Result, Scenario, bad, bad_if, join_client, scenario};
 use crate::fleet::Action;
+
+const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("cut-off-between-steps", cut_off_between_steps)
@@ -37,6 +39,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("any lock whose TTL exceeds the time that a restarted node waits")
         .ttl(2_000)
         .kills(&["long_step_validity"]),
+    scenario("missed-release", missed_release)
+        .about("a node misses the release of a long step, and refuses the free lock for an hour")
+        .source("any quorum lock with long TTLs")
+        .patient()
+        .kills(&["stray_removal"]),
+    scenario("slow-long-acquire", slow_long_acquire)
+        .about("the first key of a slow acquire is taken for a stray one, and its owner still counts that vote")
+        .source("any clean-up that deletes keys without a quorum")
+        .patient()
+        .kills(&["stray_round"]),
     scenario("forced-too-early", forced_too_early)
         .about("an operator frees the lock of a long step, although its holder is only cut off and still relies on it")
         .source("any lock that is freed by deleting its key")
@@ -143,6 +155,42 @@ fn amnesia_in_long_step(fixture: &Fixture) -> Result {
 
     let _rival = fixture.acquire(&other)?;
     bad_if(guard.is_valid(), "the holder of a long step relies on a lock that another client has")
+}
+
+fn missed_release(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire(&locks)?;
+
+    guard.long_step_blocking(HOUR)?.done();
+    let is_long = || Ok(fixture.command(0, &["TTL", KEY])?.as_u64() > Some(HOUR.as_secs() / 2));
+    fixture.eventually("the first node has the long key", is_long)?;
+    fixture.proxy(0, 0).cut(Direction::Requests);
+    drop(guard);
+    fixture.eventually("the others have the release", || Ok(fixture.nodes_with_lock()? == 1))?;
+
+    fixture.draw_token(&other)?;
+    block_on(other.shutdown(LIMIT));
+    bad_if(fixture.has_lock(0)?, "a node keeps refusing a lock that was released")
+}
+
+fn slow_long_acquire(fixture: &Fixture) -> Result {
+    let locks = fixture.connect(fixture.builder(0)?.fencing(false))?;
+    let cleaner = fixture.client(1)?;
+    let rival = fixture.client(1)?;
+
+    fixture.proxy(0, 1).cut(Direction::Requests);
+    fixture.proxy(0, 2).cut(Direction::Requests);
+    let lock = locks.lock(NAME).takeover_delay(HOUR);
+    let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
+    fixture.eventually("the first node has granted", || fixture.has_lock(0))?;
+
+    fixture.draw_token(&cleaner)?;
+    block_on(cleaner.shutdown(LIMIT));
+    fixture.proxy(0, 1).mend();
+
+    let guard = join_client(acquiring)??;
+    bad_if(guard.is_some() && fixture.try_acquire(&rival).is_some(), "two clients hold the lock")
 }
 
 fn forced_too_early(fixture: &Fixture) -> Result {

@@ -164,6 +164,8 @@ scenarios! {
     cut_off_between_steps [step_validity];
     cut_off_in_long_step [long_step_keys];
     amnesia_in_long_step [long_step_validity];
+    missed_release [stray_removal];
+    slow_long_acquire [stray_round];
     forced_too_early [revoke_wait];
     write_in_flight [cancel_at_margin];
     release_within_margin [margin_delay];

@@ -69,6 +69,7 @@ fn functions_exist() {
         let (scope, function) = name.split_once("::").unwrap();
         let has_scope = safety.contains(&format!("impl {scope}"))
             || safety.contains(&format!("> {scope}<"))
+            || safety.contains(&format!("mod {scope};"))
             || path(&format!("redlock/src/protocol/safety/{scope}.rs")).exists();
         assert!(has_scope && safety.contains(&format!("fn {function}(")), "{name}");
     }

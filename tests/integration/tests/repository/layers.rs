@@ -43,6 +43,7 @@ const ENGINE: &[&[&str]] = &[
     &["hold"],
     &["period"],
     &["query"],
+    &["strays"],
     &["core"],
     &["acquire", "node_set", "revoke"],
 ];
@@ -51,6 +52,8 @@ const ENGINE: &[&[&str]] = &[
 const ENGINE_UPWARD: &[(&str, &str)] = &[
     // A wrong clock or another fleet ends all leases at once, and a new server has them renewed.
     ("fleet/driver.rs", "hold"),
+    // A vote of any lease can start the search for a stray key.
+    ("fleet/driver.rs", "strays"),
     // A lease registers with its client before the first request, so that a shutdown finds it.
     ("hold/lease/acquire.rs", "core"),
     // A guard keeps its client running after the last `Locks` is dropped.

@@ -25,12 +25,13 @@
 //! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |
 //! | true warnings | No check of the nodes blames a clock while all clocks are right, whatever the delays |
 //! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress. So a lock is free again soon after the time of its last step |
+//! | no stray key | After the faults, the use of a name removes each key whose release a node has missed: see `strays.rs` |
 //! | unpolled calls | A call for one lock that is not polled keeps it for one TTL with an unread grant, and for two after a handoff |
 //! | user code | No waker or node runs under a mutex of the library |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
 //! | success counts | With `retry_failed`, only a job that has reported its success makes others skip. Once that is confirmed, no job starts within its period |
 //! | due job runs | A healthy replica of `keep_running` starts a job within 1.3 s of the time at which it is due and its lock is free |
-//! | forced in time | Only `force_revoke` removes a tombstone, and only after its owner's validity |
+//! | forced in time | Only `force_revoke` removes a tombstone that is not stray, and only after its owner's validity |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
 //! | true end | A holder that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
 //! | left to expire | After `let_expire`, no release is sent before the keys would expire, and nobody gets the lock within its validity |

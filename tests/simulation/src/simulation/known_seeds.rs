@@ -43,6 +43,8 @@ const SEEDS: &[(&str, u64)] = &[
     ("revoke_seen", 22),
     ("revoke_keeps_out", 2027),
     ("revoke_wait", 20),
+    ("stray_removal", 28),
+    ("stray_round", 28),
     ("distinct_servers", 180),
     ("late_admission_in_change", 128),
     ("reader_exclusion", 1),

@@ -113,6 +113,12 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if matches!(seed % 47, 14 | 16 | 21 | 24 | 25 | 27) && suits_long_work(seed, &setting) {
         add_schedules(dice, &mut setting);
     }
+    if matches!(seed % 47, 28 | 29 | 33 | 36 | 38)
+        && suits_long_work(seed, &setting)
+        && setting.procedures.is_empty()
+    {
+        setting.features.push(Feature::LongDelays);
+    }
     // No known seed has one of these remainders. A delay of three long TTLs would outlast the run.
     if matches!(seed % 13, 4 | 5 | 10) && of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl)
     {

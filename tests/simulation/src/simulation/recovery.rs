@@ -43,7 +43,7 @@ struct Promise<'a> {
 
 impl World {
     /// The bound of `docs/guarantees.md`, without the time that a real store needs to reconnect.
-    fn recovery_bound(&self) -> Duration {
+    pub(super) fn recovery_bound(&self) -> Duration {
         4 * self.setting.longest_ttl + Duration::from_secs(5)
     }
 
@@ -210,8 +210,9 @@ impl Promise<'_> {
         let (world, now) = (self.world, self.world.sim.now());
         // The workload may have left a key, and an entry in a wait queue. A new process watches a
         // distant clock as long.
-        let free_at =
-            now + world.setting.longest_ttl + world.setting.longest_step() + QueuePlace::MAX_LIFETIME;
+        let longest_key =
+            world.setting.longest_ttl + world.setting.longest_step() + world.setting.longest_delay();
+        let free_at = now + longest_key + QueuePlace::MAX_LIFETIME;
         let deadline = self.deadline.get().max(free_at + TURNS);
         let left = || deadline.saturating_since(world.sim.now());
         process.lock_once(left()).await.map_err(|error| format!("gets no lock: {error}"))?;

@@ -84,6 +84,7 @@ fn play(world: &Arc<World>, plan: &Plan) {
         world.calm();
         world.recover().await;
         world.repair().await;
+        world.expect_no_strays().await;
         drop(faults_end);
     });
     if let Either::Left(_) = world.sim.block_on(select(pin!(all), pin!(tick_until_violation(world)))) {

@@ -61,7 +61,7 @@ pub(crate) struct Scene {
     pub(crate) leases: HashMap<OwnerToken, Lease>,
 
     // By node.
-    nodes: Vec<Arc<MemoryNode>>,
+    pub(super) nodes: Vec<Arc<MemoryNode>>,
     pub(crate) promises: Vec<BTreeMap<LockName, Vec<Promise>>>,
     pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
     /// The latest data loss.

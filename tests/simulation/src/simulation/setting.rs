@@ -72,6 +72,11 @@ impl Setting {
         if self.has(Feature::LongSteps) { self.longest_ttl * 5 / 2 } else { Duration::ZERO }
     }
 
+    /// The longest takeover delay that outlasts the longest TTL.
+    pub(crate) fn longest_delay(&self) -> Duration {
+        if self.has(Feature::LongDelays) { self.longest_ttl * 20 } else { Duration::ZERO }
+    }
+
     pub(crate) fn has_procedure(&self, procedure: Procedure) -> bool {
         self.procedures.contains(&procedure)
     }

@@ -311,6 +311,12 @@ impl NodeWrapper for Spy {
     reported!(revoke, RevokeRequest, Op::Mark);
 
     fn release(self: Arc<Self>, mut request: ReleaseRequest) -> NodeFuture<Released> {
+        let node = self.address.binding().node;
+        if self.ledger.now().scene.misses_release(self.process, node, &request.owner) {
+            self.ledger.count("a release missed");
+            return Box::pin(std::future::ready(Ok(Released::new(true, true))));
+        }
+
         request.name = self.group.key(&request.name);
         self.track(self.address.send(|node| node.release(request)))
     }

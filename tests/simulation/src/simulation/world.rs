@@ -290,7 +290,7 @@ impl World {
 
     /// Checks that no key and no task is left after all clients have ended.
     pub(crate) fn close(&self) {
-        self.sim.advance(Duration::from_secs(5));
+        self.sim.advance(Duration::from_secs(5) + self.setting.longest_delay());
         let mut state = self.ledger.now();
 
         // A key that stays for a takeover delay can have a TTL of a minute, and so can one that was

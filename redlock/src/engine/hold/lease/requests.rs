@@ -155,11 +155,23 @@ impl Lease {
         };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
         let mut is_split = false;
+        let mut stray_check = None;
         let is_late = self.handle_with(Event::Vote(vote), |inner, _| {
-            inner.publish(topic, node, NodeVote::of(reply.map(Validated::into_inner)));
+            let reply = reply.map(Validated::into_inner);
+
+            // Announce the check under the mutex, or a shutdown could end with this vote.
+            if inner.stray_hint.record(&reply, &inner.machine) {
+                stray_check = Some(self.driver.strays.announce(inner.machine.max_ttl()));
+            }
+
+            inner.publish(topic, node, NodeVote::of(reply));
             is_split = !is_extension && inner.is_split(round);
             inner.machine.session().is_closing()
         });
+
+        if let Some(check) = stray_check {
+            check.start(&self.driver, &self.name);
+        }
 
         // Announce a late vote. The caller of a failed round may be waiting for it, to learn whom
         // to watch on this node.

@@ -2,12 +2,61 @@
 
 use std::time::Duration;
 
-use crate::engine::hold::holder::Holder;
+use crate::engine::hold::holder::{Holder, stamp_of};
 use crate::engine::hold::lease::Hold;
-use crate::id::FencingToken;
-use crate::node::{Description, Inspection, OwnerId};
+use crate::id::{FencingToken, LockName};
+use crate::node::{Inspection, OwnerId};
+use crate::protocol::safety::long_keys::outlasts;
+use crate::protocol::safety::stamp::{Stamp, StampKind};
 
 use super::LockView;
+
+/// A holder counts as silent this long after its TTL, because some stores count whole seconds.
+const SILENCE_MARGIN: Duration = Duration::from_secs(1);
+
+/// Why a lock is taken. [`Holding::why`] puts it into words.
+///
+/// A holder of version 0.3 always counts as [`Live`](HoldReason::Live) until it is revoked. So does
+/// one without fencing on Redis or memcached, and a dead one whose lock simply ends with its TTL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HoldReason {
+    /// The holder is renewing the lock, as far as the nodes show.
+    Live,
+    /// The work has ended, but it has dropped a [step](crate::Step) that may still take effect.
+    AbandonedStep,
+    /// The holder has died or is cut off, and a long step, TTL or minimum hold time keeps the lock.
+    #[non_exhaustive]
+    NotRenewed {
+        /// The time since its last renewal.
+        since: Duration,
+    },
+    /// The holder has stopped renewing, and its [takeover delay](crate::Lock::takeover_delay) keeps
+    /// the lock.
+    #[non_exhaustive]
+    TakeoverDelay {
+        /// The time since its last renewal.
+        since: Duration,
+    },
+    /// The holder was [revoked](crate::Locks::revoke), and its keys have not expired yet.
+    #[non_exhaustive]
+    Revoked {
+        /// The holder that was revoked, if it has described itself.
+        holder: Option<Holder>,
+    },
+}
+
+impl HoldReason {
+    /// The reason for a key that is no tombstone, given its stamp and its age.
+    fn of(stamp: Stamp, age: Duration) -> Self {
+        match stamp.kind {
+            StampKind::AbandonedStep => Self::AbandonedStep,
+            _ if age <= stamp.ttl.saturating_add(SILENCE_MARGIN) => Self::Live,
+            StampKind::TakeoverDelay => Self::TakeoverDelay { since: age },
+            _ => Self::NotRenewed { since: age },
+        }
+    }
+}
 
 /// A holder that a quorum of nodes agrees on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,12 +79,18 @@ pub struct Holding {
     /// are kept out until its validity would have ended. [`Holding::holder`] and
     /// [`Holding::held_for`] then tell who revoked it, and how long ago.
     pub is_revoked: bool,
+    /// Why the lock is taken.
+    pub reason: HoldReason,
     /// The number of [readers](LockView::readers) that this value stands for; 0 for an exclusive
     /// holder.
     pub readers: usize,
     /// Whether the acquisition spent its entire wait behind one and the same holder in this
     /// process.
     pub(crate) is_own: bool,
+    /// The name of the lock, if its holder is gone and a forced revocation would free it sooner.
+    pub(crate) stuck: Option<LockName>,
+    /// How many fencing tokens belong to the holder, up to `token`.
+    pub(crate) tokens: u64,
 }
 
 impl Holding {
@@ -61,9 +116,21 @@ impl Holding {
             remaining => remaining,
         };
 
-        let holder = most_frequent_description(&replies).map(Holder::from);
+        let newest = newest_stamp(&replies);
+        let mut holder = most_frequent_holder(&replies);
+        let mut reason = newest.map_or(HoldReason::Live, |(stamp, age)| HoldReason::of(stamp, age));
+        if owner.is_tombstone() {
+            let (revoker, former) = holder.map(Holder::split_revoker).unzip();
+            holder = revoker;
+            reason = HoldReason::Revoked { holder: former.flatten() };
+        }
+
+        let holder = holder.filter(|holder| *holder != Holder::default());
         let since = holder.as_ref().and_then(|holder| holder.since);
         let held_for = since.map(|since| Duration::from_millis(view.at.saturating_sub(since)));
+
+        let outlasts_force = newest.is_some_and(|(stamp, _)| outlasts(remaining, stamp.max_validity));
+        let is_stuck = outlasts_force && reason != HoldReason::Live;
 
         Self {
             holder,
@@ -72,8 +139,25 @@ impl Holding {
             token: counter.and_then(FencingToken::new),
             votes,
             is_revoked: owner.is_tombstone(),
+            reason,
             readers: 0,
             is_own: false,
+            stuck: is_stuck.then(|| view.name.clone()),
+            tokens: newest.map_or(1, |(stamp, _)| stamp.tokens.max(1)),
+        }
+    }
+
+    /// Whether this is the holder's fencing token, or the number that [`token`](Self::token) shows.
+    pub(crate) fn has_token(&self, token: FencingToken) -> bool {
+        let distance = self.token.and_then(|last| last.get().checked_sub(token.get()));
+        distance.is_some_and(|distance| distance < self.tokens)
+    }
+
+    /// The client that has acquired the lock, even if it was revoked since.
+    pub(crate) fn original_holder(&self) -> Option<&Holder> {
+        match &self.reason {
+            HoldReason::Revoked { holder } => holder.as_ref(),
+            _ => self.holder.as_ref(),
         }
     }
 
@@ -96,8 +180,11 @@ impl Holding {
             token: hold.token,
             votes: 0,
             is_revoked: false,
+            reason: HoldReason::Live,
             readers: 0,
             is_own: true,
+            stuck: None,
+            tokens: 1,
         }
     }
 }
@@ -109,9 +196,24 @@ fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<
     all.into_iter().rev().nth(n)
 }
 
-/// The holder description that appears in the most replies. Nodes can disagree, because some may
-/// still have the text from before the last renewal.
-fn most_frequent_description<'a>(replies: &[&'a Inspection]) -> Option<&'a Description> {
-    let all: Vec<&Description> = replies.iter().filter_map(|reply| reply.description.as_ref()).collect();
-    all.iter().copied().max_by_key(|&one| all.iter().filter(|&&other| other == one).count())
+/// The holder that appears in the most replies. Nodes can disagree, because some may still have the
+/// text from before the last renewal.
+fn most_frequent_holder(replies: &[&Inspection]) -> Option<Holder> {
+    let all: Vec<Holder> =
+        replies.iter().filter_map(|reply| reply.description.as_ref()).map(Holder::from).collect();
+    all.iter().max_by_key(|&one| all.iter().filter(|&other| other == one).count()).cloned()
+}
+
+/// The stamp of the latest grant on any node, and its age.
+fn newest_stamp(replies: &[&Inspection]) -> Option<(Stamp, Duration)> {
+    let with_age = |reply: &&Inspection| {
+        let stamp = stamp_of(reply.description.as_ref()?)?;
+        Some((stamp, stamp.age(reply.remaining?)))
+    };
+
+    // No stamp follows that of an abandoned step, whatever the rounding of the ages.
+    replies
+        .iter()
+        .filter_map(with_age)
+        .min_by_key(|&(stamp, age)| (stamp.kind != StampKind::AbandonedStep, age))
 }

@@ -17,11 +17,8 @@ use crate::engine::fleet::Driver;
 use crate::id::LockName;
 use crate::node::{NodeError, OwnerId};
 use crate::protocol::Quorum;
-use crate::protocol::safety::long_keys::{long_owners, time_without_spare};
+use crate::protocol::safety::long_keys::long_owners;
 use crate::protocol::safety::query::Content;
-
-/// The time in which a round that is under way reaches all nodes.
-const ROUND_TIME: Duration = Duration::from_secs(1);
 
 /// The long keys on one set of nodes.
 pub(crate) struct LongKeys<'a> {
@@ -91,6 +88,12 @@ impl<'a> LongKeys<'a> {
         }
     }
 
+    /// Keeps only the locks for which `rule` gives a time, and returns their names.
+    pub(crate) fn retain(&mut self, rule: impl Fn(OwnerId, &[Content]) -> Option<Duration>) -> Vec<LockName> {
+        self.found.retain(|lock| lock.time(&rule).is_some());
+        self.found.iter().map(|lock| lock.name.clone()).collect()
+    }
+
     /// The lock for which `rule` gives the longest time, as of the latest read.
     pub(crate) fn longest(
         &self,
@@ -143,27 +146,4 @@ impl<'a> LongKeys<'a> {
 
         Ok(())
     }
-}
-
-/// The lock that a restart of one node could free early, and how long that remains so.
-pub(crate) async fn lock_without_spare(
-    driver: &Driver,
-    max_ttl: Duration,
-) -> Result<Option<(LockName, Duration)>, ListError> {
-    let quorum = driver.quorum;
-    if quorum.nodes() == 1 {
-        return Ok(None);
-    }
-
-    let mut keys = LongKeys::find(driver, Vec::from_iter(0..quorum.nodes()), quorum, max_ttl).await?;
-    let rule = |owner, contents: &[Content]| time_without_spare(owner, contents, quorum, max_ttl);
-    keys.found.retain(|lock| lock.time(rule).is_some());
-    if keys.found.is_empty() {
-        return Ok(None);
-    }
-
-    // Read again, because a lock may just have been on its way to the nodes, or from them.
-    driver.env.sleep_until(driver.env.now().saturating_add(ROUND_TIME)).await;
-    keys.read_again().await;
-    Ok(keys.longest(rule))
 }

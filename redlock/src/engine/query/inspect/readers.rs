@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use super::{Holding, LockView};
+use super::{HoldReason, Holding, LockView};
 use crate::node::{Inspection, OwnerId, ReaderEntry};
 
 impl LockView {
@@ -53,6 +53,11 @@ impl Holding {
         Some(Self {
             readers: readers.iter().filter(|reader| reader.is_revoked == first.is_revoked).count(),
             remaining: readers.iter().filter_map(|reader| reader.remaining).max(),
+            // A revocation would stop the live readers too.
+            stuck: first
+                .stuck
+                .clone()
+                .filter(|_| readers.iter().all(|reader| reader.reason != HoldReason::Live)),
             ..first.clone()
         })
     }

@@ -46,6 +46,10 @@ impl Cover {
         self.needed
     }
 
+    pub(super) fn requested(&self) -> Instant {
+        self.requested
+    }
+
     pub(super) fn was_requested(&self) -> bool {
         self.requested != Instant::default()
     }

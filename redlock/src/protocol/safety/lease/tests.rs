@@ -7,6 +7,7 @@ mod leftovers;
 mod long_steps;
 mod rivals;
 mod shutdown;
+mod stamps;
 mod stopping;
 
 use super::*;

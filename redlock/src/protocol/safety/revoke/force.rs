@@ -3,6 +3,7 @@
 //! Keys can outlast `maxExpiration`, but a validity cannot. A node grants nothing to an owner while
 //! it has that owner's tombstone. So once it has had the tombstone for `maxExpiration`, every
 //! validity that relied on this node has ended. Such a node proves as much as one without the key.
+//! The same goes for a node whose key has a [stamp](crate::protocol::safety::stamp) of that age.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,13 +18,13 @@ use crate::protocol::safety::validation::Rejection;
 
 /// The tombstones that earlier revocations have left, each once, and whether each is a reader's.
 pub(crate) fn leftovers(snapshot: &Snapshot) -> Vec<(OwnerId, bool)> {
-    owners_of(snapshot, |key| key.owner.is_tombstone())
+    snapshot.owners_of(|key| key.owner.is_tombstone())
 }
 
-/// The owners whose keys outlast `max_ttl`, each once, and whether each is a reader. A node that has
-/// missed a release keeps such a key, and a few of them block a lock that nobody holds.
+/// The owners whose keys outlast `max_ttl`, each once, and whether each is a reader. Half of the nodes
+/// can keep such a key, which is too many for a [stray](crate::protocol::safety::strays) one.
 pub(crate) fn long_keys(snapshot: &Snapshot, max_ttl: Duration) -> Vec<(OwnerId, bool)> {
-    owners_of(snapshot, |key| is_long(key, max_ttl) && !key.owner.is_tombstone())
+    snapshot.owners_of(|key| is_long(key, max_ttl) && !key.owner.is_tombstone())
 }
 
 /// Whether the reply of every node counts, and shows nothing but long keys.
@@ -32,19 +33,6 @@ pub(crate) fn has_only_long_keys(snapshot: &Snapshot, max_ttl: Duration) -> bool
         node.rejection.is_none() && !matches!(node.content, Content::Unknown | Content::Anonymous)
     };
     snapshot.nodes.iter().all(|node| is_known(node) && node.keys().iter().all(|key| is_long(key, max_ttl)))
-}
-
-fn owners_of(snapshot: &Snapshot, is_wanted: impl Fn(&Key) -> bool) -> Vec<(OwnerId, bool)> {
-    let mut found = Vec::new();
-    for node in &snapshot.nodes {
-        let is_reader = matches!(node.content, Content::Readers(_));
-        for key in node.keys() {
-            if is_wanted(key) && !found.contains(&(key.owner, is_reader)) {
-                found.push((key.owner, is_reader));
-            }
-        }
-    }
-    found
 }
 
 /// Whether the replies rule out every holder that was not revoked already. Tombstones on half of
@@ -58,10 +46,34 @@ pub(crate) fn has_only_leftovers(snapshot: &Snapshot) -> bool {
     keys.all(|key| key.owner.is_tombstone() || !snapshot.could_hold(Some(key.owner)))
 }
 
+/// The longest time for which the owner may rely on a grant. Zero if its last validity had ended
+/// before the nodes were read, which took `read_time`. `None` if the nodes do not show it.
+///
+/// The revoker's own `max_ttl` proves nothing, unless a marker binds the owner to the same value.
+pub(crate) fn max_validity(
+    snapshot: &Snapshot,
+    owner: OwnerId,
+    read_time: Duration,
+    drift: DriftFactor,
+) -> Option<Duration> {
+    let stamps = || snapshot.keys_of(owner).filter_map(|key| key.stamp);
+    let Some(longest) = stamps().map(|stamp| stamp.max_validity).max() else {
+        let markers = snapshot.nodes.iter().filter_map(|node| node.status.marker());
+        return markers.map(|marker| marker.node_set.max_ttl).max();
+    };
+
+    // Allow for the read, so that the nodes had all been silent for that long at the same instant.
+    let is_old = |key: Key| key.certain_age(drift) >= longest.saturating_add(read_time);
+    let old = snapshot.count(|node| node.rejection.is_none() && node.key_of(owner).is_some_and(is_old));
+
+    let has_ended = old >= snapshot.witnesses || stamps().any(|stamp| stamp.proves_end());
+    Some(if has_ended { Duration::ZERO } else { longest })
+}
+
 /// The wait for the end of one revoked owner's validity.
 #[derive(Debug)]
 pub(crate) struct Countdown {
-    /// The greatest `maxExpiration` of this client and of any marker that it has seen.
+    /// The owner's [`max_validity`], or the `maxExpiration` of a marker if that is greater.
     max_ttl: Duration,
     drift: DriftFactor,
     /// The tombstone on each node, if the latest snapshot has shown it.
@@ -82,7 +94,8 @@ struct Sighting {
 
 impl Countdown {
     pub(crate) fn new(nodes: usize, max_ttl: Duration, drift: DriftFactor, protections: Protections) -> Self {
-        Self { max_ttl, drift, tombstones: vec![None; nodes], confirmations: 0, protections }
+        let confirmations = if max_ttl.is_zero() { CONFIRMATIONS } else { 0 };
+        Self { max_ttl, drift, tombstones: vec![None; nodes], confirmations, protections }
     }
 
     /// How long a node must have had the tombstone.

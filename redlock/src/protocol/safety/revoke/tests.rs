@@ -1,8 +1,10 @@
-use super::force::{Countdown, has_only_leftovers, has_only_long_keys, leftovers, long_keys};
+use super::force::{Countdown, has_only_leftovers, has_only_long_keys, leftovers, long_keys, max_validity};
 use super::*;
 use crate::id::{MemoryStatus, NodeSetConfig, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::safety::stamp::tests::{HOUR, stamp};
+use crate::protocol::safety::stamp::{Stamp, StampKind};
 use crate::protocol::safety::tests::{OURS, admitted, quarantined};
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -15,7 +17,7 @@ const B: OwnerToken = OwnerToken::from_bytes([2; 20]);
 /// A letter for each node: a writer `a` or `b`, the tombstone `t` of `a`, both as readers `r`,
 /// vacant `-`, vacant after a loss of data `f`, or no reply `?`. `A` and `B` are single readers.
 fn view(nodes: &str) -> Snapshot {
-    let key = |token: OwnerToken| Key { owner: (&token).into(), remaining: Some(LEFT) };
+    let key = |token: OwnerToken| Key { owner: (&token).into(), remaining: Some(LEFT), stamp: None };
     let node = |letter| NodeReply {
         content: match letter {
             'a' => Content::Writer(key(A)),
@@ -186,7 +188,7 @@ fn revocation_of_a_tombstone_learns_the_owner() {
 fn tombstone_lasts_as_long_as_the_longest_key_up_to_max_ttl() {
     for (remaining, ttl) in [(Some(2 * LEFT), 2 * LEFT), (Some(2 * MAX_TTL), MAX_TTL), (None, MAX_TTL)] {
         let mut snapshot = view("aaa");
-        snapshot.nodes[1].content = Content::Writer(Key { owner: (&A).into(), remaining });
+        snapshot.nodes[1].content = Content::Writer(Key { owner: (&A).into(), remaining, stamp: None });
 
         let mut revocation = Revocation::new(A, 3, NOW);
         revocation.observe(&snapshot, NOW, MAX_TTL);
@@ -416,8 +418,8 @@ fn vacant_node_does_not_change_that_all_keys_are_long() {
 
 #[test]
 fn one_short_key_means_that_not_all_keys_are_long() {
-    let long = Key { owner: (&A).into(), remaining: Some(2 * MAX_TTL) };
-    let short = Key { owner: (&B).into(), remaining: Some(LEFT) };
+    let long = Key { owner: (&A).into(), remaining: Some(2 * MAX_TTL), stamp: None };
+    let short = Key { owner: (&B).into(), remaining: Some(LEFT), stamp: None };
 
     let mut snapshot = long_view("AAA");
     snapshot.nodes[2].content = Content::Readers(vec![long, short]);
@@ -436,4 +438,57 @@ fn anonymous_key_may_be_short() {
     let mut snapshot = long_view("aaa");
     snapshot.nodes[2].content = Content::Anonymous;
     assert!(!has_only_long_keys(&snapshot, MAX_TTL));
+}
+
+/// Three nodes with keys of `A` that have this stamp, and these ages in seconds.
+fn stamped(stamp: Stamp, ages: [u64; 3]) -> Snapshot {
+    let mut snapshot = view("aaa");
+    for (node, age) in snapshot.nodes.iter_mut().zip(ages) {
+        let remaining = Some(HOUR - Duration::from_secs(age));
+        node.content = Content::Writer(Key { owner: (&A).into(), remaining, stamp: Some(stamp) });
+    }
+    snapshot
+}
+
+fn validity_in(snapshot: &Snapshot, read_millis: u64) -> Option<u64> {
+    let read_time = Duration::from_millis(read_millis);
+    max_validity(snapshot, (&A).into(), read_time, DriftFactor::DEFAULT).map(|time| time.as_secs())
+}
+
+#[test]
+fn validity_is_known_only_from_a_stamp_or_a_marker() {
+    let mut snapshot = view("aaa");
+    assert_eq!(validity_in(&snapshot, 0), None);
+
+    snapshot.nodes[0].status = admitted(1, NodeSetConfig { max_ttl: MAX_TTL, ..OURS });
+    snapshot.nodes[1].status = admitted(2, NodeSetConfig { max_ttl: 2 * MAX_TTL, ..OURS });
+    assert_eq!(validity_in(&snapshot, 0), Some(60));
+
+    let longer = Stamp { max_validity: 10 * MAX_TTL, ..stamp(StampKind::Ttl) };
+    let mut snapshot = stamped(stamp(StampKind::Ttl), [0; 3]);
+    snapshot.nodes[0] = stamped(longer, [0; 3]).nodes.swap_remove(0);
+    assert_eq!(validity_in(&snapshot, 0), Some(300));
+}
+
+#[test]
+fn validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_long() {
+    let validity = |ages, read_millis| validity_in(&stamped(stamp(StampKind::LongStep), ages), read_millis);
+
+    // An age of 35 s is certain to be 30.688 s.
+    assert_eq!([validity([35, 35, 0], 688), validity([35, 35, 0], 689)], [Some(0), Some(30)]);
+    assert_eq!(validity([35, 34, 0], 0), Some(30));
+
+    let mut doubtful = stamped(stamp(StampKind::LongStep), [35, 35, 0]);
+    doubtful.nodes[0].rejection = Some(Rejection::Unjudged);
+    assert_eq!(validity_in(&doubtful, 0), Some(30));
+}
+
+#[test]
+fn one_tombstone_can_prove_the_end() {
+    let ended = Stamp { max_validity: Duration::ZERO, ..stamp(StampKind::Revoked) };
+    let mut snapshot = stamped(stamp(StampKind::LongStep), [0; 3]);
+    snapshot.nodes[0] = stamped(ended, [0; 3]).nodes.swap_remove(0);
+
+    assert_eq!(validity_in(&snapshot, 0), Some(0));
+    assert!(Countdown::new(3, Duration::ZERO, DriftFactor::DEFAULT, Protections::default()).is_over());
 }

@@ -102,6 +102,7 @@ scenarios! {
         validity_ends,
         work_finishes_under_a_lost_lock,
         renewal_is_limited,
+        stray_key_is_removed,
         keys_are_gone_at_release,
         a_release_is_not_confirmed,
         a_shutdown_runs_out_of_time,

@@ -1,18 +1,17 @@
 //! A forced revocation. It waits for `maxExpiration`, so it has servers with a short one.
 
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use futures::executor::block_on;
-use redlock::blocking::{LockGuard, Locks};
-use redlock::node::{ExtendRequest, LockMode, Reply};
-use redlock::testing::owner_of;
-use redlock::{Instant, LostReason, RevokeError, Ttl};
-use redlock_testkit::support::{LIMIT, SHORT_TTL, eventually};
+use redlock::blocking::Locks;
+use redlock::node::LockMode;
+use redlock::{HoldReason, Holding, LostReason, RevokeError};
+use redlock_testkit::support::{SHORT_TTL, eventually};
 
 use super::fixture::{Fixture, Tier, assert_not_before};
 use super::stores::Store;
+
+const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(super) fn long_keys_are_freed_after_the_validity(store: &'static Store) {
     let fixture =
@@ -23,6 +22,7 @@ pub(super) fn long_keys_are_freed_after_the_validity(store: &'static Store) {
     }
 
     thread::scope(|scope| {
+        scope.spawn(|| abandon_step(fixture));
         scope.spawn(|| free(fixture, "writer", LockMode::Exclusive));
         if store.features.shares {
             scope.spawn(|| free(fixture, "reader", LockMode::Shared));
@@ -34,11 +34,23 @@ fn free(fixture: &Fixture, name: &str, mode: LockMode) {
     let [holder, operator, waiter] = [(); 3].map(|()| fixture.client());
     let lock = holder.lock(name);
     let guard = if mode == LockMode::Shared { lock.shared() } else { lock }.acquire().unwrap();
-    prolong(&holder, &guard, mode);
+    let _step = guard.long_step_blocking(HOUR).unwrap();
+    let original = holding(&operator, name);
+    assert_eq!(original.reason, HoldReason::Live);
 
     assert!(matches!(operator.revoke(name), Err(RevokeError::TooLong { .. })));
+    let reason = holding(&operator, name).reason;
+    assert!(
+        matches!(&reason, HoldReason::Revoked { holder, .. } if *holder == original.holder),
+        "{reason:?}"
+    );
+
+    let force = || match guard.fencing_token().filter(|_| mode == LockMode::Exclusive) {
+        Some(token) => operator.force_revoke_token(name, token),
+        None => operator.force_revoke(name),
+    };
     let next = thread::scope(|scope| {
-        scope.spawn(|| assert!(operator.force_revoke(name).unwrap().is_some()));
+        scope.spawn(|| assert!(force().unwrap().is_some()));
         assert_eq!(guard.wait_lost(), Some(LostReason::Revoked));
 
         let next = waiter.lock(name).acquire().unwrap();
@@ -50,15 +62,18 @@ fn free(fixture: &Fixture, name: &str, mode: LockMode) {
     next.release().unwrap();
 }
 
-/// Makes every node keep the holder's key for an hour.
-fn prolong(holder: &Locks, guard: &LockGuard, mode: LockMode) {
-    let ttl = Ttl::new(Duration::from_secs(3_600)).unwrap();
-    let mut request = ExtendRequest::new(guard.name().clone(), owner_of(guard), ttl, Instant::now() + LIMIT);
-    request.mode = mode;
+fn abandon_step(fixture: &Fixture) {
+    let [holder, operator] = [(); 2].map(|()| fixture.client());
+    let guard = holder.lock("abandoned").acquire().unwrap();
+    drop(guard.long_step_blocking(HOUR).unwrap());
+    drop(guard);
 
-    for node in holder.as_async().nodes() {
-        eventually("the node has the key", || {
-            matches!(block_on(Arc::clone(node).extend(request.clone())), Ok(Reply::Granted(_)))
-        });
-    }
+    eventually("the nodes have the reason", || {
+        holding(&operator, "abandoned").reason == HoldReason::AbandonedStep
+    });
+    assert!(holding(&operator, "abandoned").why().unwrap().contains("redlock revoke --force --token"));
+}
+
+fn holding(locks: &Locks, name: &str) -> Holding {
+    locks.look(name).unwrap().holder().unwrap()
 }

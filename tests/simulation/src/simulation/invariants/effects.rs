@@ -72,11 +72,12 @@ fn may_need_lease(scene: &Scene, call: &Call, lease: &Lease) -> bool {
     call.process == lease.process && call.lasted_until(since) && call.wants(&lease.name)
 }
 
-/// Whether a release ends the key permanently. An address may have left the node, and a wrong clock
-/// accepts late requests. If all clocks are set back, keys outlast the time for which their client
+/// Whether a release ends the key permanently. The node may miss it, an address may have left the node,
+/// and a wrong clock accepts late requests. If all clocks are set back, keys outlast the time for which their client
 /// would release them.
 pub(super) fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
-    scene.has_right_clock(node) && scene.moved.max(scene.set_back) < Some(lease.sent)
+    let is_missed = lease.missed_by == Some(node);
+    !is_missed && scene.has_right_clock(node) && scene.moved.max(scene.set_back) < Some(lease.sent)
 }
 
 /// Whether the lease outlasts its hold: it has a minimum hold time, was left to expire, or keeps

@@ -8,6 +8,7 @@ use redlock::node::{RefusalReason, Reply};
 use redlock::testing::faulty::Op;
 use redlock::{FencingToken, Instant, LockName, LockState, LostReason};
 
+use super::steps::may_have_lost_delay;
 use super::{Rule, Verdict, forbid};
 use crate::simulation::call::{Action, CallResult};
 use crate::simulation::event::{Asked, Event};
@@ -309,7 +310,9 @@ pub(super) fn left_to_expire() -> Rule {
             Ok(())
         }
         Event::Released { node, name, owner, .. } => {
-            let has_expired = scene.latest_hold_of(owner).is_some_and(|hold| scene.has_only_surplus(hold));
+            let has_expired = scene
+                .latest_hold_of(owner)
+                .is_some_and(|hold| scene.has_only_surplus(hold) || scene.is_stray(hold, *owner));
             forbid(owners.contains(owner) && !has_expired, || {
                 format!("node {node} gets a release of {name:?}, which was left to expire")
             })
@@ -352,7 +355,9 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
             old.held.state(),
             LockState::Lost(LostReason::Expired | LostReason::RenewLimit | LostReason::Stalled)
         );
-        let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
+        let has_kept = old.let_go.is_none()
+            && (scene.crashed[old.client] || has_expired)
+            && !may_have_lost_delay(scene, old);
 
         // By the holder's clock. Those of the nodes may be faster, by less than the allowance for
         // drift.

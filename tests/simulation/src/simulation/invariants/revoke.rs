@@ -6,9 +6,10 @@ use super::{Verdict, forbid};
 use crate::simulation::call::{Action, Call};
 use crate::simulation::event::Event;
 use crate::simulation::scene::{Hold, Scene};
+use crate::simulation::workload::Feature;
 
-/// Only `force_revoke` removes a tombstone, and only when its owner has no time left to act. This
-/// holds even if no rival happens to be waiting.
+/// Only `force_revoke` removes a tombstone that is not stray, and only when its owner has no time left
+/// to act. This holds even if no rival happens to be waiting.
 pub(super) fn forced_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Released { node, name, owner, was_held: true } = event else { return Ok(()) };
     if !owner.is_tombstone() {
@@ -16,7 +17,9 @@ pub(super) fn forced_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 
     let forces = |call: &Call| call.is_forced && matches!(&call.action, Action::Revoke(key) if key == *name);
-    forbid(!scene.calls.iter().any(forces), || {
+    let lacking = scene.nodes().len() - scene.nodes_of(name, *owner);
+    let is_stray = scene.setting.has(Feature::LongDelays) && lacking > scene.nodes().len() / 2;
+    forbid(!is_stray && !scene.calls.iter().any(forces), || {
         format!("node {node} releases a tombstone of {name:?}, which nobody has forced")
     })?;
 

@@ -15,7 +15,7 @@ use crate::simulation::scene::{Hold, Scene};
 /// holder give the lock away while a step runs, or within the stated time after it was abandoned.
 pub(super) fn exclusive_steps(scene: &Scene, event: &Event<'_>) -> Verdict {
     if let Event::Released { node, name, owner, .. } = event {
-        let Some(hold) = scene.latest_hold_of(owner) else { return Ok(()) };
+        let Some(hold) = scene.protected_hold_of(owner) else { return Ok(()) };
         return forbid(may_take_effect(hold), || {
             format!("node {node} gets a release of {name:?} during a step of call {}", hold.call)
         });
@@ -61,6 +61,16 @@ pub(super) fn exclusive_long_steps() -> Rule {
             })
         })
     })
+}
+
+/// Whether the nodes may have lost a takeover delay that outlasts their quarantine, or an operator may
+/// have ended it.
+pub(super) fn may_have_lost_delay(scene: &Scene, hold: &Hold) -> bool {
+    let is_forced = |owner| scene.leases[owner].revoked_by.iter().any(|&call| scene.calls[call].is_forced);
+
+    scene.has_long_delay(hold)
+        && (hold.owners.iter().any(is_forced)
+            || may_have_lost_keys(scene, earliest_last_renewal(scene, hold)))
 }
 
 /// The last successful renewal has left the keys on a quorum. It began no earlier than this.

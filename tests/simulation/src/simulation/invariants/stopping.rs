@@ -105,7 +105,7 @@ fn cancellation_due(scene: &Scene, hold: &Hold) -> Instant {
 /// has ended. `effects::nothing_left` checks that the lock is free again soon afterwards.
 pub(super) fn margin_is_kept(scene: &Scene, event: &Event<'_>) -> Verdict {
     if let Event::Released { node, name, owner, .. } = event {
-        let Some(hold) = scene.latest_hold_of(owner) else { return Ok(()) };
+        let Some(hold) = scene.protected_hold_of(owner) else { return Ok(()) };
         return forbid(keeps_margin(hold), || {
             format!("node {node} gets a release of {name:?} within the margin of call {}", hold.call)
         });

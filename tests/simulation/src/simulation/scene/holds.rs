@@ -38,6 +38,8 @@ pub(crate) struct Lease {
     pub(crate) hold: Option<usize>,
     /// The calls that may have sent a revocation.
     pub(crate) revoked_by: BTreeSet<usize>,
+    /// The node that gets none of its client's releases.
+    pub(crate) missed_by: Option<usize>,
 }
 
 /// A lock, permit or leadership that a caller got.
@@ -202,6 +204,23 @@ impl Scene {
     /// `None` if no caller has got the lease, or the run has closed.
     pub(crate) fn latest_hold_of(&self, owner: &OwnerToken) -> Option<&Hold> {
         self.holds.get(self.leases.get(owner)?.hold?)
+    }
+
+    /// The same, unless any client may release the keys of this owner: they are long, its validity is
+    /// over, and a quorum lacks them.
+    pub(crate) fn protected_hold_of(&self, owner: &OwnerToken) -> Option<&Hold> {
+        self.latest_hold_of(owner).filter(|hold| !self.is_stray(hold, *owner))
+    }
+
+    pub(crate) fn is_stray(&self, hold: &Hold, owner: OwnerToken) -> bool {
+        let Some(lease) = self.leases.get(&owner) else { return false };
+
+        let lacking = self.nodes().len() - self.nodes_of(&lease.group.key(&lease.name), owner);
+        self.has_long_delay(hold) && !hold.held.is_valid() && lacking >= self.quorum_of(hold.process)
+    }
+
+    pub(crate) fn has_long_delay(&self, hold: &Hold) -> bool {
+        self.request_of(hold).takeover_delay > self.setting.longest_ttl
     }
 
     pub(crate) fn request_of(&self, hold: &Hold) -> &Request {
@@ -374,6 +393,7 @@ impl Scene {
                     is_overlooked: false,
                     hold: None,
                     revoked_by: BTreeSet::new(),
+                    missed_by: None,
                 });
             }
             Op::Extend => self.renewed[asked.client] = Some(self.now),

@@ -132,6 +132,8 @@ pub(crate) enum Feature {
     CleanUps,
     /// Work takes a second lock, and a step on it. Often all that is inside a step on the first.
     Transfers,
+    /// Takeover delays far exceed the longest TTL, and nodes miss the releases of such locks.
+    LongDelays,
 }
 
 impl Feature {

@@ -70,7 +70,10 @@ impl Process {
             retries: profile.retries,
             renew_limit: profile.renew_limit,
             at_least: up_to(Feature::HoldAtLeast, max_ttl),
-            takeover_delay: up_to(Feature::TakeoverDelay, max_ttl.saturating_sub(ttl)),
+            takeover_delay: match world.sometimes(Feature::LongDelays, 3) {
+                true => world.setting.longest_delay() / dice.one_of(&[1, 3]),
+                false => up_to(Feature::TakeoverDelay, max_ttl.saturating_sub(ttl)),
+            },
             stop_margin: world
                 .sometimes(Feature::CleanUps, 2)
                 .then(|| dice.one_of(&[Duration::ZERO, ttl / 10, ttl / 2])),
@@ -341,6 +344,16 @@ impl Process {
         drop(holder);
         guard.finish().await;
         Ok(())
+    }
+
+    /// Asks for a key with this takeover delay for a moment, and releases it if it gets it.
+    pub(crate) async fn use_key(&self, key: &LockName, takeover_delay: Duration) {
+        let plain = self.plain_request(Kind::Lock, Duration::from_millis(100));
+        let request = Request { targets: vec![Target::new(key, Kind::Lock)], takeover_delay, ..plain };
+
+        let Ok((holder, guard)) = self.take(request).await else { return };
+        drop(holder);
+        guard.finish().await;
     }
 
     /// As [`lock_once`](Self::lock_once). In half of the calls, a connection breaks just before the

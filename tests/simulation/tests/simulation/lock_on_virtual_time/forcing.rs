@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{join, select};
 use redlock::backend::memory::MemoryNode;
-use redlock::node::{ExtendRequest, LockMode, Node as _, Reply};
+use redlock::node::{Description, ExtendRequest, LockMode, Node as _, Reply};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::owner_of;
 use redlock::{Held, LockGuard, LostReason, RevokeError, Ttl};
@@ -17,11 +17,13 @@ const MAX_TTL: Duration = Duration::from_secs(30);
 /// The longest time that a forced revocation takes on healthy nodes.
 const ONE_WAIT: Duration = Duration::from_secs(34);
 
-/// Makes every node that has the holder's key keep it for an hour.
+/// Makes every node that has the holder's key keep it for an hour, as in a long step.
 fn prolong(world: &World, held: &Held) {
     world.sim.advance(10 * MS);
     let mut request =
         ExtendRequest::new(held.name().clone(), owner_of(held), Ttl::new(HOUR).unwrap(), world.sim.now());
+    let ttl = held.ttl().get().as_millis();
+    request.description = Some(Description::new(format!("web#step:3600000:{ttl}:{ttl}:1 1 1")));
     request.mode = if held.is_shared() { LockMode::Shared } else { LockMode::Exclusive };
 
     let extend =

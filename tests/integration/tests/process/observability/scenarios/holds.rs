@@ -114,6 +114,26 @@ pub(super) fn work_finishes_under_a_lost_lock(stage: &Stage) {
     assert_eq!(stage.only(said, "lock", &stage.name("done")).level, "INFO");
 }
 
+/// One node has missed the release of a long step, and the next use of the lock removes its key.
+pub(super) fn stray_key_is_removed(stage: &Stage) {
+    let fleet = fleet(3);
+    let locks = stage.build(support::builder(&fleet));
+    let name = stage.name("stray");
+    let key = format!("redlock:{name}");
+
+    let guard = block_on(locks.lock(&name).acquire()).unwrap();
+    guard.long_step_blocking(Duration::from_secs(3_600)).unwrap().done();
+    let is_long = |server: &RedisServer| server.command(&["TTL", &key]).unwrap().integer() > Some(60);
+    eventually("every node has the long key", || fleet.iter().all(is_long));
+    guard.let_expire();
+    first(&fleet, 2).for_each(|server| drop(server.command(&["DEL", &key]).unwrap()));
+
+    let next = stage.build(support::builder(&fleet));
+    block_on(block_on(next.lock(&name).acquire()).unwrap().finish());
+    block_on(next.shutdown(OUTLASTS_STALL));
+    assert_eq!(stage.only("stray key was removed", "lock", &name).field("node"), fleet.server(2).address());
+}
+
 /// The lock reaches its renewal limit.
 pub(super) fn renewal_is_limited(stage: &Stage) {
     let fleet = fleet(3);

@@ -1,0 +1,129 @@
+//! The reason why a lock is taken, and the forced revocation of one checked holder.
+
+use redlock::testing::faulty::Fault;
+use redlock::{FencingToken, HoldReason, Holding, LockGuard, RevokeError};
+
+use crate::world::{Client, HOUR, MS, SECOND, World};
+
+fn look(world: &World, client: &Client) -> Holding {
+    world.within(SECOND, client.locks.look("a")).unwrap().holder().unwrap()
+}
+
+/// A holder with a takeover delay, which is then cut off.
+fn die(world: &World, holder: &Client) -> LockGuard {
+    let lock = holder.locks.lock("a").description("migration").takeover_delay(HOUR);
+    let guard = world.within(SECOND, lock.acquire()).unwrap();
+    world.sim.advance(10 * MS);
+    holder.meets(&Fault::refuse());
+    guard
+}
+
+#[test]
+fn holder_in_a_long_step_is_live_until_it_stops_renewing() {
+    let world = World::new(3);
+    let [holder, operator] = [(); 2].map(|()| world.client());
+    let guard = world.acquire(&holder, "a", 10 * SECOND);
+    let _step = world.within(SECOND, guard.long_step(HOUR)).unwrap();
+
+    for _ in 0..100 {
+        world.sim.advance(SECOND);
+        let holding = look(&world, &operator);
+        assert_eq!((holding.why(), holding.reason), (None, HoldReason::Live));
+    }
+
+    holder.meets(&Fault::refuse());
+    world.sim.advance(60 * SECOND);
+    let reason = look(&world, &operator).reason;
+    assert!(
+        matches!(reason, HoldReason::NotRenewed { since, .. } if (60..70).contains(&since.as_secs())),
+        "{reason:?}"
+    );
+}
+
+#[test]
+fn waiter_is_told_of_an_abandoned_step_at_once() {
+    for is_long in [false, true] {
+        let world = World::new(3);
+        let [holder, waiter] = [(); 2].map(|()| world.client());
+        let guard = world.acquire(&holder, "a", 10 * SECOND);
+        drop(
+            if is_long { world.within(SECOND, guard.long_step(HOUR)) } else { guard.step(5 * SECOND) }
+                .unwrap(),
+        );
+        drop(guard);
+        world.sim.advance(10 * MS);
+
+        let holding = look(&world, &waiter);
+        assert_eq!(holding.reason, HoldReason::AbandonedStep);
+        assert_eq!(holding.why().unwrap().contains("redlock revoke --force"), is_long);
+
+        let error =
+            world.within(2 * SECOND, waiter.locks.lock("a").wait_at_most(SECOND).acquire()).unwrap_err();
+        assert!(error.to_string().contains(&holding.why().unwrap()), "{error}");
+    }
+}
+
+#[test]
+fn revoked_lock_keeps_its_holder_and_is_forced_at_once() {
+    let world = World::new(3);
+    let [holder, operator] = [(); 2].map(|()| world.client());
+    let guard = die(&world, &holder);
+    world.sim.advance(60 * SECOND);
+    let dead = look(&world, &operator);
+    assert!(matches!(dead.reason, HoldReason::TakeoverDelay { .. }), "{dead:?}");
+
+    for _ in 0..2 {
+        assert!(matches!(world.within(SECOND, operator.locks.revoke("a")), Err(RevokeError::TooLong { .. })));
+        let reason = look(&world, &operator).reason;
+        assert!(
+            matches!(&reason, HoldReason::Revoked { holder, .. } if *holder == dead.holder),
+            "{reason:?}"
+        );
+    }
+
+    world.within(SECOND, operator.locks.force_revoke_token("a", guard.fencing_token().unwrap())).unwrap();
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn token_of_an_earlier_holder_revokes_nobody() {
+    let world = World::new(3);
+    let [first, second, operator] = [(); 3].map(|()| world.client());
+    let earlier = world.acquire(&first, "a", SECOND);
+    let token = earlier.fencing_token().unwrap();
+    world.within(SECOND, earlier.release()).unwrap();
+
+    let guard = world.within(SECOND, second.locks.lock("a").takeover_delay(HOUR).acquire()).unwrap();
+    let future = FencingToken::new(look(&world, &operator).token.unwrap().get() + 1).unwrap();
+    for token in [token, future] {
+        let result = world.within(SECOND, operator.locks.force_revoke_token("a", token));
+        assert!(matches!(result, Err(RevokeError::OtherHolder { .. })), "{result:?}");
+    }
+
+    world.sim.advance(60 * SECOND);
+    assert!(guard.is_valid());
+}
+
+#[test]
+fn force_waits_for_the_validity_of_a_holder_with_a_longer_max_ttl() {
+    let world = World::new(3);
+    let holder = world.client_with(|builder| builder.max_ttl(300 * SECOND));
+    let operator = world.client_with(|builder| builder.ttl(SECOND).max_ttl(SECOND));
+    let guard = world
+        .within(SECOND, holder.locks.lock("a").ttl(300 * SECOND).takeover_delay(HOUR).acquire())
+        .unwrap();
+
+    world.within(310 * SECOND, operator.locks.force_revoke("a")).unwrap();
+    assert!(world.sim.now() >= guard.valid_until());
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn force_frees_no_key_whose_validity_nobody_has_stored() {
+    let world = World::new(3);
+    (0..3).for_each(|node| world.occupy(node, HOUR));
+
+    let result = world.within(SECOND, world.client().locks.force_revoke("a"));
+    assert!(matches!(result, Err(RevokeError::UnknownValidity { .. })), "{result:?}");
+    assert_eq!(world.holders("a"), 3);
+}
