@@ -28,7 +28,7 @@ impl Scene {
         let Some(lease) = self.leases.get_mut(owner).filter(|_| is_long && nodes > 2) else { return false };
 
         let is_own = process == Some(lease.process) && lease.group == Group::Main;
-        if !is_own || lease.number % (2 * nodes) != node {
+        if !is_own || lease.missed_by.is_some() || lease.number % (2 * nodes) != node {
             return false;
         }
 
@@ -36,7 +36,8 @@ impl Scene {
         true
     }
 
-    /// The long keys that have remained because of a missed release: node and name.
+    /// The long keys that have remained because of a missed release: node and name. Permits are left
+    /// out, because no call can choose its slot.
     fn strays(&self) -> Vec<(usize, LockName)> {
         let is_stray = |&(node, name, owner): &(usize, &LockName, OwnerToken)| {
             let horizon = time_of(&self.nodes[node]) + self.setting.longest_ttl + SHORT_KEY_MARGIN;
@@ -46,7 +47,11 @@ impl Scene {
 
             is_long && is_missed && self.latest_hold_of(&owner).is_some_and(|hold| self.is_stray(hold, owner))
         };
-        self.stored().filter(is_stray).map(|(node, name, _)| (node, name.clone())).collect()
+        self.stored()
+            .filter(|(_, name, _)| name.permit().is_none())
+            .filter(is_stray)
+            .map(|(node, name, _)| (node, name.clone()))
+            .collect()
     }
 }
 

@@ -199,6 +199,7 @@ fn is_given_up(scene: &Scene, shutdown: &Call, node: usize, owner: OwnerToken, l
     }
 
     let list = scene.list_of(shutdown.process);
-    let keys = scene.stored().filter(|(_, _, stored)| *stored == owner).count();
+    let is_known = |node| lease.missed_by != Some(node);
+    let keys = scene.stored().filter(|&(node, _, stored)| stored == owner && is_known(node)).count();
     keys + list.quorum() <= list.addresses.len()
 }

@@ -38,7 +38,7 @@ pub(crate) struct Lease {
     pub(crate) hold: Option<usize>,
     /// The calls that may have sent a revocation.
     pub(crate) revoked_by: BTreeSet<usize>,
-    /// The node that gets none of its client's releases.
+    /// The node that has missed its release.
     pub(crate) missed_by: Option<usize>,
 }
 
