@@ -13,7 +13,7 @@ pub mod file {
     mod config;
     mod machine;
 
-    pub use config::{FileConfig, FileConfigError};
+    pub use config::FileConfig;
 }
 #[cfg(fuzzing)]
 pub mod fuzz;

@@ -117,7 +117,7 @@
 //! [store tables]: crate::manual
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+#[cfg(feature = "_server")]
 mod access;
 #[cfg(feature = "serde")]
 mod deserialize;
@@ -132,7 +132,7 @@ mod etcd;
 mod file;
 #[cfg(feature = "memcached")]
 mod memcache;
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+#[cfg(feature = "_server")]
 mod node_list;
 mod reader;
 #[cfg(feature = "redis")]
@@ -142,7 +142,7 @@ mod servers;
 mod start;
 mod store;
 mod timing;
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+#[cfg(feature = "_server")]
 mod tls;
 mod unknown;
 #[cfg(feature = "redis")]

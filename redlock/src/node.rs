@@ -48,7 +48,7 @@ pub(crate) use ensemble::{EnsembleNode, IdStatus};
 pub use error::{Effect, NodeError, NodeErrorKind};
 #[cfg(feature = "redis")]
 pub(crate) use examination::AofDefect;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "_server")]
 pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, LockDurations, SettingsAccess, is_this_machine};

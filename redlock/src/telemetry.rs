@@ -33,7 +33,7 @@ pub(crate) use conflicts::{Conflict, ConflictLog, LongMargin};
 pub(crate) use durations::rounded;
 pub(crate) use elections::{CampaignFailure, ElectionMeters, TermEnd};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd, StepEnd};
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
+#[cfg(feature = "_server")]
 pub(crate) use link::Link;
 pub(crate) use lock_log::{LockEvent, LockLog};
 pub(crate) use meters::Meters;

@@ -15,21 +15,22 @@
 )]
 
 pub(crate) mod access;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "_server")]
 pub(crate) mod addresses;
+pub(crate) mod config_error;
 pub(crate) mod credentials;
 #[cfg(feature = "_tls")]
 pub(crate) mod crypto;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "_server")]
 pub(crate) mod diagnosis;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "_server")]
 pub(crate) mod dial;
 pub(crate) mod dispatch;
 pub(crate) mod endpoint;
 pub(crate) mod failure;
 pub(crate) mod findings;
 #[cfg(test)]
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "_server")]
 pub(crate) mod fixture;
 pub(crate) mod forming;
 pub(crate) mod handshake;
@@ -42,11 +43,12 @@ pub(crate) mod marker_text;
 pub(crate) mod misorder;
 pub(crate) mod period;
 pub(crate) mod quarantine;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "_server")]
 pub(crate) mod reconnect;
 #[cfg(any(feature = "memory", feature = "file"))]
 pub(crate) mod rules;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+pub(crate) mod server_config;
+#[cfg(feature = "_server")]
 pub(crate) mod silence;
 pub(crate) mod small_file;
 pub(crate) mod task;

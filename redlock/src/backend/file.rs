@@ -88,8 +88,9 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
-pub use config::{FileConfig, FileConfigError};
+pub use config::FileConfig;
 
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::rules::{Decision, Record, Rules};
@@ -162,12 +163,12 @@ impl FileNode {
     /// first request.
     ///
     /// # Errors
-    /// [`FileConfigError`] if the path is invalid, or the prefix is too long.
+    /// [`StoreConfigError`] if the path is invalid, or the prefix is too long.
     pub fn start(
         config: FileConfig,
         env: Arc<dyn Env>,
         protections: Protections,
-    ) -> Result<Arc<Self>, FileConfigError> {
+    ) -> Result<Arc<Self>, StoreConfigError> {
         config.validate()?;
         let root = Root { path: config.directory()?, may_be_created: config.may_be_created() };
         let guard_gap = guard_gap(&config, &root)?;
@@ -403,15 +404,12 @@ impl FileNode {
 }
 
 /// Why the restart guard cannot protect this directory, if it cannot.
-fn guard_gap(config: &FileConfig, root: &Root) -> Result<Option<GuardGap>, FileConfigError> {
+fn guard_gap(config: &FileConfig, root: &Root) -> Result<Option<GuardGap>, StoreConfigError> {
     if config.quarantine.is_none() {
         return Ok(Some(GuardGap::StartedWithout));
     }
 
-    location::guard_gap(&root.path).map_err(|error| FileConfigError::Directory {
-        directory: root.path.clone(),
-        problem: error.to_string(),
-    })
+    location::guard_gap(&root.path).map_err(|error| config::bad_directory(&root.path, error))
 }
 
 impl Node for FileNode {

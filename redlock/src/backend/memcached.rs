@@ -22,7 +22,6 @@ mod period;
 mod shard;
 #[cfg(test)]
 mod tests;
-mod url;
 mod version;
 mod vote;
 
@@ -32,10 +31,11 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 
-pub use config::{MemcachedConfig, MemcachedConfigError, TlsFiles};
+pub use config::{MemcachedConfig, TlsFiles};
 
 use shard::Shard;
 
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::diagnosis;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::findings;
@@ -160,18 +160,18 @@ impl MemcachedNode {
     /// thread while it reads TLS files.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`] if the configuration is invalid.
+    /// [`StoreConfigError`] if the configuration is invalid.
     pub fn start(
         config: MemcachedConfig,
         env: Arc<dyn Env>,
         protections: Protections,
-    ) -> Result<Arc<Self>, MemcachedConfigError> {
+    ) -> Result<Arc<Self>, StoreConfigError> {
         config.validate()?;
         let dialer = config.dialer(&env)?;
         let address: Arc<str> = config.address().into();
         let config = Arc::new(config);
 
-        let servers = config.servers.iter().cloned();
+        let servers = config.server.endpoints.iter().cloned();
         let shards: Vec<_> = servers
             .map(|server| Shard::new(&address, server, &config, Arc::clone(&dialer), &env, protections))
             .collect();
@@ -187,7 +187,7 @@ impl MemcachedNode {
         let shard = match self.only() {
             Some(only) => Arc::clone(only),
             None => {
-                let main = keys::main(&self.config.prefix, name);
+                let main = keys::main(&self.config.server.prefix, name);
                 self.shard_of_key(&main).ok_or_else(|| self.no_server())?
             }
         };
@@ -198,7 +198,7 @@ impl MemcachedNode {
 
     /// The deadline for a request that starts now.
     fn deadline(&self) -> Instant {
-        self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT))
+        self.env.now().saturating_add(self.config.server.access.reply_timeout(MIN_TIMEOUT))
     }
 
     fn shard_of_key(&self, main: &[u8]) -> Option<Arc<Shard>> {
@@ -363,7 +363,7 @@ impl Node for MemcachedNode {
         scope: PeriodScope,
         request: PeriodRequest,
     ) -> NodeFuture<Option<PeriodRecord>> {
-        let main = keys::main(scope.prefix(&self.config.prefix), &request.name);
+        let main = keys::main(scope.prefix(&self.config.server.prefix), &request.name);
         Box::pin(async move {
             let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
             // Wait for the first connection attempt. A process that has just started can get its

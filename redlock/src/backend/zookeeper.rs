@@ -33,7 +33,6 @@ mod sweep;
 mod swept;
 #[cfg(feature = "_tls")]
 mod tls;
-mod url;
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,9 +40,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
+pub use config::ZooKeeperConfig;
 
 use crate::backend::common::access::Greeting;
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::task::Task;
 use crate::backend::common::tls_files::TlsProfile;
@@ -195,20 +195,21 @@ impl ZooKeeperNode {
     /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome.
     ///
     /// # Errors
-    /// [`ZooKeeperConfigError`] if the configuration is invalid, or a TLS file is unusable.
+    /// [`StoreConfigError`] if the configuration is invalid, or a TLS file is unusable.
     pub fn start(
         config: ZooKeeperConfig,
         env: Arc<dyn Env>,
         protections: Protections,
-    ) -> Result<Arc<Self>, ZooKeeperConfigError> {
+    ) -> Result<Arc<Self>, StoreConfigError> {
         config.validate()?;
         #[cfg(feature = "_tls")]
-        if let Some(files) = &config.access.tls {
-            tls::check(files, &config.members)?;
+        if let Some(files) = &config.server.access.tls {
+            tls::check(files, &config.server.endpoints)?;
         }
 
         // ZooKeeper replies even if this command is disabled.
-        let access = config.access.with_greeting(Greeting { request: b"ruok\n", tls_scheme: "zookeepers" });
+        let access =
+            config.server.access.with_greeting(Greeting { request: b"ruok\n", tls_scheme: "zookeepers" });
         let dialer = Dialer::new(&access, TlsProfile::default(), &env)?;
         let shared = Arc::new(ZooKeeperState::new(config, dialer, protections));
         let tasks = [

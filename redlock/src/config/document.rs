@@ -11,7 +11,7 @@ use std::time::Duration;
 use toml::de::DeTable;
 
 use super::duration;
-#[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+#[cfg(feature = "_server")]
 use super::node_list;
 use super::value::{Integer, Item, Lines, Value, parse_boolean};
 use super::{ConfigError, ConfigErrorKind};
@@ -23,7 +23,7 @@ pub(super) struct Document<'a> {
     pub(super) origin: &'a str,
     /// The password for nodes that have none in the file.
     #[cfg_attr(
-        not(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd")),
+        not(feature = "_server"),
         allow(dead_code, reason = "a build without servers logs in nowhere")
     )]
     pub(super) password: Option<&'a Password>,
@@ -115,19 +115,13 @@ impl<'a> Table<'a> {
     }
 
     /// The password from [`Reader::password`](super::Reader::password).
-    #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+    #[cfg(feature = "_server")]
     pub(super) fn reader_password(&self) -> Option<&Password> {
         self.document.password
     }
 
     /// The string, if it exists and is not empty. In files of due, `""` means "not set".
-    #[cfg(any(
-        feature = "redis",
-        feature = "zookeeper",
-        feature = "memcached",
-        feature = "etcd",
-        feature = "file"
-    ))]
+    #[cfg(any(feature = "_server", feature = "file"))]
     pub(super) fn non_empty(&self, key: &str) -> Result<Option<(Entry<'_>, &str)>, ConfigError> {
         let Some(entry) = self.get(key) else { return Ok(None) };
         let text = entry.text()?;
@@ -213,7 +207,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The items of a list of nodes or addresses, each with its line.
-    #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+    #[cfg(feature = "_server")]
     pub(super) fn list(&self) -> Result<Vec<(String, Option<usize>)>, ConfigError> {
         if let Some(text) = self.untyped_text() {
             let items = node_list::split(text)

@@ -163,7 +163,7 @@ fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<No
 
     // A template for the settings that all nodes share. Its address is not used.
     let mut defaults = RedisConfig::new("localhost");
-    defaults.access.login.password = password.cloned();
+    defaults.server.access.login.password = password.cloned();
     redis::nodes::parse(urls.iter().map(String::as_str), &defaults, password)
         .map_err(|refused| ConfigError::new(refused.kind, origin, refused.problem))
 }

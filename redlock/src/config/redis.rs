@@ -7,9 +7,10 @@ use std::path::Path;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind, access, due, tls, unused};
 use crate::api::builder::NodeConfig;
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::login::Login;
 use crate::backend::common::typos;
-use crate::backend::redis::{RedisConfig, RedisConfigError};
+use crate::backend::redis::RedisConfig;
 
 /// Reads the nodes of `[lock.redlock]`. Relative paths start in `folder`.
 pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {
@@ -47,7 +48,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     // With a master's name, the addresses are its sentinels.
     if let Some((name_entry, name)) = master_name {
         let mut node = RedisConfig::sentinel(name, seeds).map_err(|problem| match problem {
-            RedisConfigError::MasterName => name_entry.invalid(problem.to_string()),
+            StoreConfigError::Setting { key: "masterName", .. } => name_entry.invalid(problem.to_string()),
             problem => entry.error(ConfigErrorKind::InvalidValue, problem.to_string()),
         })?;
         node.sentinel_login = login;
@@ -160,7 +161,7 @@ fn read_common(table: &Table<'_>, folder: &Path) -> Result<RedisConfig, ConfigEr
     }
 
     let username = username.map(|(_, username)| username.to_owned());
-    common.access.login = Login { username, password: password.map(|(_, password)| password) };
-    common.access.tls = tls::read(table, folder)?;
+    common.server.access.login = Login { username, password: password.map(|(_, password)| password) };
+    common.server.access.tls = tls::read(table, folder)?;
     Ok(common)
 }

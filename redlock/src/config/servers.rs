@@ -1,19 +1,17 @@
 //! Reads the keys that memcached, etcd and ZooKeeper have in common: the addresses and the login.
 
-use std::fmt::Display;
 use std::path::Path;
 
 use super::document::Table;
 use super::{ConfigError, ConfigErrorKind, access};
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::login::Login;
 use crate::backend::common::typos;
 
-/// Passes `addrs` to `parse`; the default is this machine. `position` says which address an error
-/// is about, counted from 1.
-pub(super) fn addresses<T, E: Display>(
+/// Passes `addrs` to `parse`; the default is this machine.
+pub(super) fn addresses<T>(
     table: &Table<'_>,
-    parse: impl FnOnce(Vec<&str>) -> Result<T, E>,
-    position: impl FnOnce(&E) -> Option<usize>,
+    parse: impl FnOnce(Vec<&str>) -> Result<T, StoreConfigError>,
 ) -> Result<T, ConfigError> {
     let Some(entry) = table.get("addrs") else {
         return parse(vec!["127.0.0.1"])
@@ -22,7 +20,10 @@ pub(super) fn addresses<T, E: Display>(
 
     let (texts, lines): (Vec<_>, Vec<_>) = entry.list()?.into_iter().unzip();
     parse(texts.iter().map(String::as_str).collect()).map_err(|problem| {
-        let index = position(&problem).map(|position| position.saturating_sub(1));
+        let index = match problem {
+            StoreConfigError::Address { number, .. } => Some(number - 1),
+            _ => None,
+        };
         let is_list = index.and_then(|index| texts.get(index)).is_some_and(|text| text.contains([',', ';']));
         let problem = if is_list { typos::SEVERAL.to_owned() } else { problem.to_string() };
 

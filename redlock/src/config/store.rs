@@ -83,7 +83,7 @@ pub(super) fn read(
 ) -> Result<Vec<NodeConfig>, ConfigError> {
     #[allow(unused_mut, reason = "a build without servers connects to nothing")]
     let mut nodes = read_nodes(table, backend, folder)?;
-    #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
+    #[cfg(feature = "_server")]
     super::access::apply_connect_timeout(table, &mut nodes)?;
     Ok(nodes)
 }

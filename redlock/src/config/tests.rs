@@ -16,6 +16,8 @@ mod pasted;
 mod refused;
 mod spellings;
 mod typed;
+#[cfg(all(feature = "etcd", feature = "memcached", feature = "zookeeper"))]
+mod urls;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind, servers, tls};
-use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperConfigError};
+use crate::backend::common::config_error::StoreConfigError;
+use crate::backend::zookeeper::ZooKeeperConfig;
 
 /// Relative paths start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<ZooKeeperConfig, ConfigError> {
-    let mut config = servers::addresses(table, |texts| ZooKeeperConfig::new(texts), position)?;
+    let mut config = servers::addresses(table, |texts| ZooKeeperConfig::new(texts))?;
 
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
@@ -23,14 +24,14 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<ZooKeeperConfig, 
         validate_after(&entry, &config)?;
     }
 
-    config.access.login = servers::login(table, folder, |_, _| {
+    config.server.access.login = servers::login(table, folder, |_, _| {
         "username and password are needed together (digest authentication)".to_owned()
     })?;
     if let Some(entry) = table.get("username") {
         validate_after(&entry, &config)?;
     }
 
-    config.access.tls = tls::read(table, folder)?;
+    config.server.access.tls = tls::read(table, folder)?;
     if let Some(entry) = servers::first_non_empty(table, &["caFile", "certFile"]) {
         validate_after(&entry, &config)?;
     }
@@ -43,16 +44,8 @@ fn validate_after(entry: &Entry<'_>, config: &ZooKeeperConfig) -> Result<(), Con
     let Err(problem) = config.validate() else { return Ok(()) };
 
     let kind = match problem {
-        ZooKeeperConfigError::TlsWithoutCa => ConfigErrorKind::Incomplete,
+        StoreConfigError::Setting { key: "caFile", .. } => ConfigErrorKind::Incomplete,
         _ => ConfigErrorKind::InvalidValue,
     };
     Err(entry.error(kind, entry.with_unit_advice(problem)))
-}
-
-/// The address that an error is about, counted from 1.
-fn position(problem: &ZooKeeperConfigError) -> Option<usize> {
-    match *problem {
-        ZooKeeperConfigError::Member { position, .. } => Some(position),
-        _ => None,
-    }
 }

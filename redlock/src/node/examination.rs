@@ -65,7 +65,7 @@ pub(crate) struct Diagnosis<T = Finding>(Arc<AssertUnwindSafe<Box<Diagnose<T>>>>
 type Diagnose<T> = dyn Fn(LockDurations) -> BoxFuture<'static, Vec<T>> + Send + Sync;
 
 impl<T> Diagnosis<T> {
-    #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+    #[cfg(feature = "_server")]
     pub(crate) fn new(
         diagnose: impl Fn(LockDurations) -> BoxFuture<'static, Vec<T>> + Send + Sync + 'static,
     ) -> Self {

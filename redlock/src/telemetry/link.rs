@@ -1,5 +1,5 @@
 //! Reports whether a node is connected, once for each change and not for every attempt.
-#![cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
+#![cfg(feature = "_server")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

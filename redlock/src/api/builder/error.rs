@@ -6,16 +6,7 @@ use std::time::Duration;
 
 use super::LocksBuilder;
 use crate::api::error::{OutdatedNodeSet, describe_long_delay};
-#[cfg(feature = "etcd")]
-use crate::backend::etcd::EtcdConfigError;
-#[cfg(feature = "file")]
-use crate::backend::file::FileConfigError;
-#[cfg(feature = "memcached")]
-use crate::backend::memcached::MemcachedConfigError;
-#[cfg(feature = "redis")]
-use crate::backend::redis::RedisConfigError;
-#[cfg(feature = "zookeeper")]
-use crate::backend::zookeeper::ZooKeeperConfigError;
+use crate::backend::common::config_error::StoreConfigError;
 use crate::engine::fleet::start;
 use crate::engine::fleet::voting::preflight;
 use crate::id::{InvalidTtl, LockName, debug_as_message};
@@ -77,26 +68,9 @@ pub enum BuildError {
         /// The maximum.
         most: u32,
     },
-    /// The Redis settings are invalid.
-    #[cfg(feature = "redis")]
+    /// The settings of a store are invalid.
     #[error(transparent)]
-    Redis(#[from] RedisConfigError),
-    /// The memcached settings are invalid.
-    #[cfg(feature = "memcached")]
-    #[error(transparent)]
-    Memcached(#[from] MemcachedConfigError),
-    /// The etcd settings are invalid.
-    #[cfg(feature = "etcd")]
-    #[error(transparent)]
-    Etcd(#[from] EtcdConfigError),
-    /// The ZooKeeper settings are invalid.
-    #[cfg(feature = "zookeeper")]
-    #[error(transparent)]
-    ZooKeeper(#[from] ZooKeeperConfigError),
-    /// The lock directory's settings are invalid.
-    #[cfg(feature = "file")]
-    #[error(transparent)]
-    File(#[from] FileConfigError),
+    Store(#[from] StoreConfigError),
     /// The configuration cannot be used.
     #[cfg(feature = "config")]
     #[error(transparent)]
@@ -284,19 +258,11 @@ fn explain_failed_start(error: &io::Error) -> String {
 impl BuildError {
     /// Adds the position of a malformed URL to the error. The URL itself is not shown, because it
     /// may contain a password.
-    #[allow(
-        unused_variables,
-        clippy::match_single_binding,
-        reason = "a build without Redis has no such error"
-    )]
-    pub(super) fn at_node(self, index: usize) -> Self {
-        match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(RedisConfigError::Malformed { reason }) => {
-                RedisConfigError::Malformed { reason: format!("node {}: {reason}", index + 1) }.into()
-            }
-            other => other,
+    pub(super) fn at_node(mut self, index: usize) -> Self {
+        if let Self::Store(StoreConfigError::Url { reason, .. }) = &mut self {
+            *reason = format!("node {}: {reason}", index + 1);
         }
+        self
     }
 }
 

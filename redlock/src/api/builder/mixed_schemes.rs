@@ -24,13 +24,13 @@ impl LocksBuilder {
 
     /// The scheme of the first server with TLS.
     fn tls_scheme(&self) -> Option<&'static str> {
-        self.node_configs().find_map(|mut node| if node.has_tls() { node.scheme() } else { None })
+        self.node_configs().find_map(|node| if node.has_tls() { node.scheme() } else { None })
     }
 
     /// Applies [`NodeConfig::refuse_omitted_database`] to each URL of the list.
     #[cfg(feature = "redis")]
     pub(super) fn refuse_omitted_database(&self) -> Result<(), super::BuildError> {
-        use crate::backend::redis::RedisConfigError::Malformed;
+        use crate::backend::redis::RedisConfig;
 
         let mut earlier = Vec::new();
         for (index, source) in self.nodes.iter().enumerate() {
@@ -39,7 +39,7 @@ impl LocksBuilder {
             let Ok(node) = self.config_of_url(url) else { continue };
 
             if let Err(reason) = node.refuse_omitted_database(url, &earlier) {
-                return Err(super::BuildError::from(Malformed { reason }).at_node(index));
+                return Err(super::BuildError::from(RedisConfig::bad_url(reason)).at_node(index));
             }
             earlier.push(node);
         }
@@ -50,7 +50,7 @@ impl LocksBuilder {
     /// Adds a warning for each Redis without TLS, if another node of the list has TLS.
     pub(super) fn add_plain_text_warnings(&self, report: &mut Report) {
         let Some(scheme) = self.tls_scheme() else { return };
-        for mut node in self.node_configs() {
+        for node in self.node_configs() {
             if node.scheme() == Some("redis") {
                 let what = "is configured without TLS, although other nodes of the list have it";
                 let advice =

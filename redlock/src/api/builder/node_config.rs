@@ -1,12 +1,14 @@
 //! The settings of one node of any kind, and how the node is started from them. Only this module
 //! knows every backend.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::error::BuildError;
 use crate::backend::common::access::Access;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::login::{Login, Password};
+use crate::backend::common::server_config::ServerConfig;
 use crate::backend::common::typos;
 use crate::backend::common::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
@@ -125,64 +127,69 @@ impl NodeConfig {
         Ok(config)
     }
 
-    /// The connection settings, if the node is a server.
-    pub(crate) fn access_mut(&mut self) -> Option<&mut Access> {
+    /// The settings of a node that is a server.
+    pub(crate) fn server(&self) -> Option<&ServerConfig> {
         match self {
             #[cfg(feature = "redis")]
-            Self::Redis(config) => Some(&mut config.access),
+            Self::Redis(config) => Some(&config.server),
             #[cfg(feature = "memcached")]
-            Self::Memcached(config) => Some(&mut config.access),
+            Self::Memcached(config) => Some(&config.server),
             #[cfg(feature = "etcd")]
-            Self::Etcd(config) => Some(&mut config.access),
+            Self::Etcd(config) => Some(&config.server),
             #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(config) => Some(&mut config.access),
+            Self::ZooKeeper(config) => Some(&config.server),
             _ => None,
         }
     }
 
-    pub(super) fn has_tls(&mut self) -> bool {
-        self.access_mut().is_some_and(|access| access.tls.is_some())
+    fn server_mut(&mut self) -> Option<&mut ServerConfig> {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) => Some(&mut config.server),
+            #[cfg(feature = "memcached")]
+            Self::Memcached(config) => Some(&mut config.server),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(config) => Some(&mut config.server),
+            #[cfg(feature = "zookeeper")]
+            Self::ZooKeeper(config) => Some(&mut config.server),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn access_mut(&mut self) -> Option<&mut Access> {
+        self.server_mut().map(|server| &mut server.access)
+    }
+
+    pub(super) fn has_tls(&self) -> bool {
+        self.server().is_some_and(|server| server.access.tls.is_some())
     }
 
     /// The scheme of the node's URL, if the node is a server on the network.
-    pub(super) fn scheme(&mut self) -> Option<&'static str> {
+    pub(super) fn scheme(&self) -> Option<&'static str> {
         self.schemes().map(|(plain, tls)| if self.has_tls() { tls } else { plain })
     }
 
     /// The two URL schemes for this kind of store: without TLS, and with TLS.
     pub(super) fn schemes(&self) -> Option<(&'static str, &'static str)> {
-        match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(config) if config.socket.is_none() => Some(("redis", "rediss")),
-            #[cfg(feature = "memcached")]
-            Self::Memcached(_) => Some(("memcached", "memcacheds")),
-            #[cfg(feature = "etcd")]
-            Self::Etcd(_) => Some(("etcd", "etcds")),
-            #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(_) => Some(("zookeeper", "zookeepers")),
-            _ => None,
-        }
+        self.server().filter(|_| !self.is_socket()).map(|server| server.kind.schemes)
     }
 
     /// Whether the store accepts a password without a user name.
     pub(super) fn has_default_user(&self) -> bool {
-        match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(_) => true,
-            _ => false,
-        }
+        self.server().is_some_and(|server| server.kind.schemes.0 == "redis")
     }
 
     /// Whether this kind of node has no marker, so that each client times its quarantine.
     pub(super) fn times_its_quarantine(&self) -> bool {
+        self.directory().is_some() || self.scheme().is_some_and(typos::is_ensemble)
+    }
+
+    /// The path of a directory of locks.
+    pub(super) fn directory(&self) -> Option<&Path> {
         match self {
-            #[cfg(feature = "etcd")]
-            Self::Etcd(_) => true,
-            #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(_) => true,
             #[cfg(feature = "file")]
-            Self::File(_) => true,
-            _ => false,
+            Self::File(config) => Some(&config.directory),
+            _ => None,
         }
     }
 
@@ -197,28 +204,16 @@ impl NodeConfig {
     /// The prefix of the keys, for kinds of nodes that have one.
     pub(super) fn key_prefix(&self) -> Option<&str> {
         match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(config) => Some(&config.prefix),
-            #[cfg(feature = "memcached")]
-            Self::Memcached(config) => Some(&config.prefix),
-            #[cfg(feature = "etcd")]
-            Self::Etcd(config) => Some(&config.prefix),
-            #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(config) => Some(&config.prefix),
             #[cfg(feature = "file")]
             Self::File(config) => Some(config.key_prefix()),
-            _ => None,
+            _ => self.server().map(|server| &*server.prefix),
         }
     }
 
     /// The settings that decide where this node stores a lock, as the user wrote them, each with
     /// its name.
     pub(crate) fn location(&self) -> Vec<(&'static str, &str)> {
-        let directory = match self {
-            #[cfg(feature = "file")]
-            Self::File(config) => config.directory.to_str(),
-            _ => None,
-        };
+        let directory = self.directory().and_then(Path::to_str);
         let path = match self {
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(config) => config.folder.strip_prefix('/'),
@@ -232,22 +227,15 @@ impl NodeConfig {
     }
 
     /// Sets the prefix of the keys, for kinds of nodes that have one.
-    #[allow(unused_variables, reason = "a build without backends has no keys")]
-    pub(crate) fn prefix(self, prefix: &str) -> Self {
+    pub(crate) fn prefix(mut self, prefix: &str) -> Self {
+        if let Some(server) = self.server_mut() {
+            prefix.clone_into(&mut server.prefix);
+        }
+
         match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(config) => Self::Redis(Box::new(config.prefix(prefix))),
-            #[cfg(feature = "memcached")]
-            Self::Memcached(config) => Self::Memcached(Box::new(config.prefix(prefix))),
-            #[cfg(feature = "etcd")]
-            Self::Etcd(config) => Self::Etcd(Box::new(config.prefix(prefix))),
-            #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(config) => Self::ZooKeeper(Box::new(config.prefix(prefix))),
             #[cfg(feature = "file")]
             Self::File(config) => Self::File(Box::new(config.prefix(prefix))),
-            #[cfg(feature = "memory")]
-            Self::Memory => Self::Memory,
-            Self::NotBuilt(feature) => Self::NotBuilt(feature),
+            other => other,
         }
     }
 
@@ -284,18 +272,8 @@ impl NodeConfig {
     }
 
     /// The servers that the settings name.
-    pub(super) fn endpoints(&self) -> Vec<Endpoint> {
-        match self {
-            #[cfg(feature = "redis")]
-            Self::Redis(config) => config.endpoints(),
-            #[cfg(feature = "memcached")]
-            Self::Memcached(config) => config.servers.clone(),
-            #[cfg(feature = "etcd")]
-            Self::Etcd(config) => config.endpoints.clone(),
-            #[cfg(feature = "zookeeper")]
-            Self::ZooKeeper(config) => config.members.clone(),
-            _ => Vec::new(),
-        }
+    pub(super) fn endpoints(&self) -> &[Endpoint] {
+        self.server().filter(|_| !self.is_socket()).map_or(&[], |server| &server.endpoints)
     }
 
     /// Starts the node. A Redis node connects only when it is probed. `index` is the node's

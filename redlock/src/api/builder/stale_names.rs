@@ -63,7 +63,7 @@ fn single_server(node: &NodeConfig) -> Option<Endpoint> {
         #[cfg(feature = "redis")]
         NodeConfig::Redis(config) => config.single_server(),
         #[cfg(feature = "memcached")]
-        NodeConfig::Memcached(config) if !config.is_sharded() => config.servers.first().cloned(),
+        NodeConfig::Memcached(config) if !config.is_sharded() => config.server.endpoints.first().cloned(),
         _ => None,
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use super::config_error::StoreConfigError;
 use super::typos;
 
 /// A host and a port.
@@ -14,24 +15,11 @@ pub(crate) struct Endpoint {
     pub(crate) port: u16,
 }
 
-/// An error in a list of endpoints. Items are numbered from 1.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ListError {
-    /// The list is empty.
-    Empty,
-    /// The list has more than [`MAX_LISTED`] items.
-    TooLong,
-    /// An item is not a valid endpoint.
-    Invalid { number: usize, reason: &'static str },
-    /// An item repeats an earlier one.
-    Duplicate { number: usize, endpoint: Endpoint },
-}
-
 /// The most addresses in the list of one node. A client may contact all of them at once.
 pub(crate) const MAX_LISTED: usize = 1_000;
 
 /// The error message for an address without a host.
-pub(crate) const MISSING_HOST: &str = "the host is missing";
+const MISSING_HOST: &str = "the host is missing";
 
 impl Endpoint {
     /// Reads `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. The host becomes lower case, so that
@@ -69,29 +57,35 @@ impl Endpoint {
         Some(Self { host: host.to_ascii_lowercase(), port })
     }
 
-    /// Parses a list of endpoints, which must not be empty, too long, or contain duplicates.
+    /// Parses a list of endpoints, which must not be empty, too long, or contain duplicates. `of` names
+    /// the kind of servers for an error.
     pub(crate) fn parse_list(
         texts: impl IntoIterator<Item: AsRef<str>>,
         default_port: u16,
-    ) -> Result<Vec<Self>, ListError> {
+        of: &'static str,
+    ) -> Result<Vec<Self>, StoreConfigError> {
         let mut endpoints = Vec::new();
         let mut known = HashSet::new();
 
         for (number, text) in (1..).zip(texts) {
             if number > MAX_LISTED {
-                return Err(ListError::TooLong);
+                return Err(StoreConfigError::TooManyAddresses { of });
             }
 
-            let endpoint = Self::parse(text.as_ref(), default_port)
-                .map_err(|reason| ListError::Invalid { number, reason })?;
+            let refused = |reason| StoreConfigError::Address { number, of, reason };
+            let endpoint = Self::parse(text.as_ref(), default_port).map_err(|reason| {
+                refused(format!(
+                    "{reason}; expected host, host:port or [IPv6]:port, without user and password"
+                ))
+            })?;
             if !known.insert(endpoint.clone()) {
-                return Err(ListError::Duplicate { number, endpoint });
+                return Err(refused(format!("{endpoint} appears twice; name every server once")));
             }
             endpoints.push(endpoint);
         }
 
         if endpoints.is_empty() {
-            return Err(ListError::Empty);
+            return Err(StoreConfigError::NoAddresses { of });
         }
         Ok(endpoints)
     }
@@ -210,13 +204,19 @@ mod tests {
 
     #[test]
     fn a_list_names_every_server_once() {
-        let list = |texts: &[&str]| Endpoint::parse_list(texts, 7).map(|endpoints| join(&endpoints));
+        let list =
+            |texts: &[&str]| Endpoint::parse_list(texts, 7, "servers").map(|endpoints| join(&endpoints));
         assert_eq!(list(&["a", "b:8", "[::1]:9"]).as_deref(), Ok("a:7,b:8,[::1]:9"));
-        assert_eq!(list(&[]), Err(ListError::Empty));
-        let many = |count| Endpoint::parse_list((0..count).map(|number| format!("h{number}")), 7).err();
-        assert_eq!([MAX_LISTED, MAX_LISTED + 1].map(many), [None, Some(ListError::TooLong)]);
-        assert_eq!(list(&["a", ""]), Err(ListError::Invalid { number: 2, reason: MISSING_HOST }));
-        let endpoint = Endpoint { host: "a".to_owned(), port: 7 };
-        assert_eq!(list(&["a", "A:7"]), Err(ListError::Duplicate { number: 2, endpoint }));
+        assert!(matches!(list(&[]), Err(StoreConfigError::NoAddresses { .. })));
+        for invalid in ["", "A:7"] {
+            assert!(
+                matches!(list(&["a", invalid]), Err(StoreConfigError::Address { number: 2, .. })),
+                "{invalid}"
+            );
+        }
+
+        let many = |count| Endpoint::parse_list((0..count).map(|number| format!("h{number}")), 7, "servers");
+        assert!(many(MAX_LISTED).is_ok());
+        assert!(matches!(many(MAX_LISTED + 1), Err(StoreConfigError::TooManyAddresses { .. })));
     }
 }

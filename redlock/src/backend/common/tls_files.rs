@@ -68,7 +68,7 @@ pub(crate) struct TlsProfile {
     pub(crate) aliases: Vec<String>,
 }
 
-/// The reason why TLS files are unusable. Each backend converts it to its own error.
+/// The reason why TLS files are unusable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TlsProblem {
     /// A file is unreadable, or lacks the expected content.
@@ -85,21 +85,3 @@ pub(crate) enum TlsProblem {
     #[error("TLS is not built in")]
     NotBuilt,
 }
-
-/// Converts a [`TlsProblem`] into a backend's configuration error.
-macro_rules! impl_from_tls_problem {
-    ($error:ty) => {
-        impl From<crate::backend::common::tls_files::TlsProblem> for $error {
-            fn from(problem: crate::backend::common::tls_files::TlsProblem) -> Self {
-                use crate::backend::common::tls_files::TlsProblem::{File, Incomplete, NotBuilt, Unusable};
-                match problem {
-                    File { path, expected, reason } => Self::TlsFile { path, expected, reason },
-                    Incomplete { given, missing } => Self::TlsIncomplete { given, missing },
-                    Unusable { reason } => Self::Tls { reason },
-                    NotBuilt => Self::TlsNotBuilt,
-                }
-            }
-        }
-    };
-}
-pub(crate) use impl_from_tls_problem;

@@ -1,11 +1,13 @@
 //! The configuration of the file backend.
 
-use std::path::PathBuf;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::machine::Machine;
+use crate::backend::common::config_error::StoreConfigError;
+use crate::backend::common::server_config::DEFAULT_PREFIX;
 use crate::backend::common::url::decode_strictly;
-use crate::id::debug_as_message;
 use crate::protocol::safety::replacement::QuarantineTimer;
 
 /// The lock directory, and how its locks are named.
@@ -23,41 +25,9 @@ pub struct FileConfig {
     pub(crate) quarantine: Option<QuarantineTimer>,
 }
 
-/// An error in a [`FileConfig`].
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum FileConfigError {
-    /// The URL is invalid. The error does not quote it, because it may be meant for another store
-    /// and contain a password.
-    #[error("invalid directory URL: {problem}; expected file:///directory, such as file:///run/lock/orders")]
-    Url {
-        /// The problem.
-        problem: &'static str,
-    },
-    /// The path is empty, or relative in a process whose working directory cannot be found.
-    #[error(
-        "{directory:?} cannot be the lock directory: {problem}; expected an absolute path, such as \
-         /run/lock/orders"
-    )]
-    Directory {
-        /// The given path.
-        directory: PathBuf,
-        /// The problem.
-        problem: String,
-    },
-    /// The prefix is longer than [`FileConfig::MAX_PREFIX`].
-    #[error("the prefix has {len} bytes; at most {} are allowed", FileConfig::MAX_PREFIX)]
-    PrefixTooLong {
-        /// Its length in bytes.
-        len: usize,
-    },
-}
-
-debug_as_message!(FileConfigError);
-
 impl FileConfig {
     /// The default prefix.
-    pub const DEFAULT_PREFIX: &'static str = "redlock";
+    pub const DEFAULT_PREFIX: &'static str = DEFAULT_PREFIX;
     /// The maximum length of the prefix, in bytes. It ensures that a record fits into one page with
     /// any prefix and name.
     pub const MAX_PREFIX: usize = 400;
@@ -91,9 +61,13 @@ impl FileConfig {
     /// percent-encoded (`%20` for a space).
     ///
     /// # Errors
-    /// [`FileConfigError::Url`].
-    pub fn from_url(url: &str) -> Result<Self, FileConfigError> {
-        let refused = |problem| FileConfigError::Url { problem };
+    /// [`StoreConfigError::Url`].
+    pub fn from_url(url: &str) -> Result<Self, StoreConfigError> {
+        let refused = |reason: &str| StoreConfigError::Url {
+            store: "a directory",
+            reason: reason.to_owned(),
+            expected: "file:///directory, such as file:///run/lock/orders",
+        };
         let rest = match url.trim_start().split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("file") => rest,
             _ => return Err(refused("it does not begin with file://")),
@@ -152,24 +126,16 @@ impl FileConfig {
     }
 
     /// Validates the complete configuration.
-    pub(crate) fn validate(&self) -> Result<(), FileConfigError> {
-        if self.prefix.len() > Self::MAX_PREFIX {
-            return Err(FileConfigError::PrefixTooLong { len: self.prefix.len() });
-        }
-        Ok(())
+    pub(crate) fn validate(&self) -> Result<(), StoreConfigError> {
+        StoreConfigError::check_length("prefix", &self.prefix, Self::MAX_PREFIX)
     }
 
     /// The absolute path of the directory.
-    ///
-    /// # Errors
-    /// [`FileConfigError::Directory`].
-    pub(super) fn directory(&self) -> Result<PathBuf, FileConfigError> {
-        let directory = &self.directory;
-        let refused = |problem: String| FileConfigError::Directory { directory: directory.clone(), problem };
-        if directory.as_os_str().is_empty() {
-            return Err(refused("it is empty".to_owned()));
+    pub(super) fn directory(&self) -> Result<PathBuf, StoreConfigError> {
+        if self.directory.as_os_str().is_empty() {
+            return Err(bad_directory(&self.directory, "it is empty"));
         }
-        std::path::absolute(directory).map_err(|error| refused(error.to_string()))
+        std::path::absolute(&self.directory).map_err(|error| bad_directory(&self.directory, error))
     }
 
     pub(crate) fn key_prefix(&self) -> &str {
@@ -179,6 +145,13 @@ impl FileConfig {
     pub(super) fn given_machine(&self) -> Option<&Machine> {
         self.machine.as_ref()
     }
+}
+
+pub(super) fn bad_directory(directory: &Path, problem: impl Display) -> StoreConfigError {
+    let problem = format!(
+        "{directory:?} cannot be the lock directory: {problem}; expected an absolute path, such as /run/lock/orders"
+    );
+    StoreConfigError::setting("directory", problem)
 }
 
 /// Whether a path looks like a list: it ends with a comma or semicolon, or has another path or URL
@@ -245,6 +218,9 @@ mod tests {
 
     #[test]
     fn an_empty_path_is_refused() {
-        assert!(matches!(FileConfig::new("").directory(), Err(FileConfigError::Directory { .. })));
+        assert!(matches!(
+            FileConfig::new("").directory(),
+            Err(StoreConfigError::Setting { key: "directory", .. })
+        ));
     }
 }

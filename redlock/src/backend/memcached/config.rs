@@ -1,30 +1,33 @@
 //! How to reach the servers.
 
-use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::url;
-use crate::backend::common::access::{Access, Greeting};
+use crate::backend::common::access::Greeting;
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::{self, Endpoint, ListError, MAX_LISTED};
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::login::Login;
+use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
 use crate::backend::common::typos;
 use crate::env::Env;
-use crate::id::debug_as_message;
 use crate::node::GuardGap;
+
+const MEMCACHED: ServerKind = ServerKind {
+    name: "a memcached",
+    schemes: ("memcached", "memcacheds"),
+    url_form: "memcached://[user:password@]host[:port], or memcacheds:// for TLS, with characters like / # @ \
+               percent-encoded in user and password, and an IPv6 host in brackets",
+    max_prefix: MemcachedConfig::MAX_PREFIX,
+};
 
 /// How to reach one memcached, or several across which locks are sharded as in the Go framework
 /// *due*. Neither errors nor `Debug` show a password.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemcachedConfig {
-    /// The servers. This is never empty.
-    pub(crate) servers: Vec<Endpoint>,
-    pub(crate) prefix: String,
-    pub(crate) access: Access,
+    pub(crate) server: ServerConfig,
     pub(super) restart_guard: bool,
     pub(crate) allow_eviction: bool,
     /// Whether this is a read-only client, which must not write anything when it connects.
@@ -35,7 +38,7 @@ impl MemcachedConfig {
     /// The default port.
     pub const DEFAULT_PORT: u16 = 11_211;
     /// The default key prefix.
-    pub const DEFAULT_PREFIX: &'static str = "redlock";
+    pub const DEFAULT_PREFIX: &'static str = DEFAULT_PREFIX;
     /// The longest prefix, in bytes.
     pub const MAX_PREFIX: usize = 128;
 
@@ -46,9 +49,7 @@ impl MemcachedConfig {
 
     pub(super) fn of(servers: Vec<Endpoint>) -> Self {
         Self {
-            servers,
-            prefix: Self::DEFAULT_PREFIX.to_owned(),
-            access: Access::default(),
+            server: ServerConfig::new(&MEMCACHED, servers),
             restart_guard: true,
             allow_eviction: false,
             for_reader: false,
@@ -59,13 +60,24 @@ impl MemcachedConfig {
     /// password are percent-encoded, and an IPv6 host is enclosed in brackets.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`] if the URL is invalid. The error never quotes the URL, which may
+    /// [`StoreConfigError`] if the URL is invalid. The error never quotes the URL, which may
     /// contain a password.
-    pub fn from_url(url: &str) -> Result<Self, MemcachedConfigError> {
-        url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
-            Some(reason) => MemcachedConfigError::Url { reason },
-            None => error,
-        })
+    pub fn from_url(url: &str) -> Result<Self, StoreConfigError> {
+        Self::parse(url)
+            .map_err(|error| typos::mistake_in_url(url).map_or(error, |reason| MEMCACHED.bad_url(reason)))
+    }
+
+    fn parse(text: &str) -> Result<Self, StoreConfigError> {
+        let url = MEMCACHED.split_url(text)?;
+        let server =
+            Endpoint::parse(url.endpoints, Self::DEFAULT_PORT).map_err(|reason| MEMCACHED.bad_url(reason))?;
+        if !matches!(url.path, "" | "/") {
+            return Err(MEMCACHED.bad_url("there is unexpected text after the host and port"));
+        }
+
+        let mut config = Self::of(vec![server]);
+        config.server.set_access(&url)?;
+        Ok(config)
     }
 
     /// Configures one node that is sharded over several servers. As in *due*, a lock's server is
@@ -77,26 +89,18 @@ impl MemcachedConfig {
     /// until you turn that off.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`] if there is no address, one cannot be parsed, or one is given
+    /// [`StoreConfigError`] if there is no address, one cannot be parsed, or one is given
     /// twice.
-    pub fn sharded<I: IntoIterator<Item: AsRef<str>>>(addresses: I) -> Result<Self, MemcachedConfigError> {
+    pub fn sharded<I: IntoIterator<Item: AsRef<str>>>(addresses: I) -> Result<Self, StoreConfigError> {
         // Reject even a blank last address. Skipping it would change the number of servers, and so
         // move locks to different ones.
-        let servers = Endpoint::parse_list(addresses, Self::DEFAULT_PORT).map_err(|error| match error {
-            ListError::Empty => MemcachedConfigError::NoAddresses,
-            ListError::TooLong => MemcachedConfigError::TooManyAddresses,
-            ListError::Invalid { number, .. } => MemcachedConfigError::Address { number },
-            ListError::Duplicate { endpoint, .. } => {
-                MemcachedConfigError::DuplicateAddress { address: endpoint.to_string() }
-            }
-        })?;
-        Ok(Self::of(servers))
+        Endpoint::parse_list(addresses, Self::DEFAULT_PORT, "memcached servers").map(Self::of)
     }
 
     /// Sets the port of the first server.
     #[must_use]
     pub fn port(mut self, port: u16) -> Self {
-        if let Some(server) = self.servers.first_mut() {
+        if let Some(server) = self.server.endpoints.first_mut() {
             server.port = port;
         }
         self
@@ -106,21 +110,22 @@ impl MemcachedConfig {
     /// `prefix:name`, or `name` if the prefix is empty. Note that prefix `a` with name `b:c` gives
     /// the same key as prefix `a:b` with name `c`.
     #[must_use]
-    pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), ..self }
+    pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.server.prefix = prefix.into();
+        self
     }
 
     /// Logs in on every server (ASCII authentication, `memcached -Y`).
     #[must_use]
     pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        self.access.login = Login::new(user, password);
+        self.server.access.login = Login::new(user, password);
         self
     }
 
     /// Enables TLS for every server.
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
-        self.access.tls = Some(files);
+        self.server.access.tls = Some(files);
         self
     }
 
@@ -128,7 +133,7 @@ impl MemcachedConfig {
     /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
     pub fn connect_timeout(mut self, limit: Duration) -> Self {
-        self.access.connect_timeout = limit;
+        self.server.access.connect_timeout = limit;
         self
     }
 
@@ -157,49 +162,40 @@ impl MemcachedConfig {
 
     /// The node's address, without credentials: `host:port`; several are joined by commas.
     pub fn address(&self) -> String {
-        endpoint::join(&self.servers)
+        self.server.address()
     }
 
     /// Whether it is one node over several servers, which has no restart guard.
     pub fn is_sharded(&self) -> bool {
-        self.servers.len() > 1
+        self.server.endpoints.len() > 1
     }
 
     /// Validates the settings without reading files or contacting a server.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`].
-    pub fn validate(&self) -> Result<(), MemcachedConfigError> {
-        if self.prefix.len() > Self::MAX_PREFIX {
-            return Err(MemcachedConfigError::PrefixTooLong { len: self.prefix.len() });
-        }
-        if self.access.connect_timeout.is_zero() {
-            return Err(MemcachedConfigError::ZeroConnectTimeout);
-        }
+    /// [`StoreConfigError`].
+    pub fn validate(&self) -> Result<(), StoreConfigError> {
+        self.server.validate()?;
 
-        let login = &self.access.login;
+        let login = &self.server.access.login;
         if let Some(user) = &login.username
             && (!is_login_word(user) || user.contains(':'))
         {
-            return Err(MemcachedConfigError::Login { part: "user" });
+            return Err(bad_login("username", "user"));
         }
         if let Some(password) = login.fixed_password()
             && !is_login_word(password)
         {
-            return Err(MemcachedConfigError::Login { part: "password" });
+            return Err(bad_login("password", "password"));
         }
-
-        match self.access.tls.as_ref().and_then(TlsFiles::incomplete) {
-            Some((given, missing)) => Err(MemcachedConfigError::TlsIncomplete { given, missing }),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Creates the dialer. Blocks the thread while it reads the TLS files.
-    pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, MemcachedConfigError> {
+    pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, StoreConfigError> {
         #[cfg(feature = "_tls")]
-        if self.access.tls.is_some() {
-            for server in &self.servers {
+        if self.server.access.tls.is_some() {
+            for server in &self.server.endpoints {
                 crate::backend::common::tls::server_name(&server.host)?;
             }
         }
@@ -209,7 +205,7 @@ impl MemcachedConfig {
         let profile = TlsProfile { no_resumption: true, ..TlsProfile::default() };
 
         let greeting = Greeting { request: b"version\r\n", tls_scheme: "memcacheds" };
-        Ok(Dialer::new(&self.access.with_greeting(greeting), profile, env)?)
+        Ok(Dialer::new(&self.server.access.with_greeting(greeting), profile, env)?)
     }
 
     /// Whether the restart guard is in effect, so that the server keeps a marker.
@@ -232,100 +228,55 @@ fn is_login_word(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c == ' ' || c.is_control())
 }
 
-impl fmt::Debug for MemcachedConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemcachedConfig")
-            .field("address", &self.address())
-            .field("prefix", &self.prefix)
-            .field("access", &self.access)
-            .field("restart_guard", &self.restart_guard)
-            .field("allow_eviction", &self.allow_eviction)
-            .finish()
+fn bad_login(key: &'static str, part: &str) -> StoreConfigError {
+    let problem = format!(
+        "the {part} is empty, or has a character that memcached's authentication file does not allow (a space, a \
+         control character, or a colon in the user name)"
+    );
+    StoreConfigError::setting(key, problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_sets_what_it_names_and_nothing_else() {
+        let read = |url| MemcachedConfig::from_url(url).unwrap();
+        assert_eq!(read("memcached://H"), MemcachedConfig::new("h"));
+        assert_eq!(read("memcached://h:7/"), MemcachedConfig::new("h").port(7));
+        assert_eq!(read("memcached://[::1]:7").address(), "[::1]:7");
+        let login = MemcachedConfig::new("h").login("a@b", "/:#é");
+        assert_eq!(read("memcached://a%40b:%2F%3A%23%C3%A9@h"), login);
+        assert_eq!(read("memcacheds://h"), MemcachedConfig::new("h").tls(TlsFiles::platform()));
+        let sharded = MemcachedConfig::sharded(["a", "b:7", "[::1]:8"]).unwrap();
+        assert_eq!(sharded.address(), "a:11211,b:7,[::1]:8");
+        assert!(sharded.is_sharded());
+    }
+
+    #[test]
+    fn wrong_shards_are_refused_without_a_password() {
+        for addresses in [&[][..], &["a", "a:11211"], &["u:hunter2@h"], &["a", "b:x"], &["a/b"]] {
+            let error = MemcachedConfig::sharded(addresses).unwrap_err();
+            assert!(!error.to_string().contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn invalid_configuration_is_refused() {
+        let good = || MemcachedConfig::new("h");
+        assert_eq!(good().validate(), Ok(()));
+        for bad in [
+            good().prefix("x".repeat(129)),
+            good().connect_timeout(std::time::Duration::ZERO),
+            good().login("", "p"),
+            good().login("u", "p p"),
+            good().login("u:v", "p"),
+            good().login("u", "p\r\nflush_all"),
+            good().tls(TlsFiles::platform().cert("c")),
+            good().tls(TlsFiles::platform().key("c")),
+        ] {
+            assert!(bad.validate().is_err(), "{bad:?}");
+        }
     }
 }
-
-/// An error in a [`MemcachedConfig`]. Never contains a secret.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum MemcachedConfigError {
-    /// The text is not a memcached URL.
-    #[error(
-        "not a memcached URL: {reason}; expected memcached://[user:password@]host[:port], or memcacheds:// for TLS, with characters like / # @ percent-encoded in user and password, and an IPv6 host in brackets"
-    )]
-    Url {
-        /// The problem, without any part of the URL.
-        reason: String,
-    },
-    /// One of the addresses is invalid.
-    #[error(
-        "address {number} of the memcached servers is not host:port; an IPv6 address is in brackets as in \
-         [::1]:11211, and user and password do not belong in it"
-    )]
-    Address {
-        /// The address's position in the list, starting at 1.
-        number: usize,
-    },
-    /// There is no address.
-    #[error("there are no addresses of memcached servers; expected at least one host:port")]
-    NoAddresses,
-    /// One server is given twice.
-    #[error("{address} appears twice in the addresses of the memcached servers; name every server once")]
-    DuplicateAddress {
-        /// The address.
-        address: String,
-    },
-    /// The list has more than 1,000 addresses.
-    #[error("there are more than {MAX_LISTED} addresses; keep the locks on fewer servers")]
-    TooManyAddresses,
-    /// The prefix is longer than [`MemcachedConfig::MAX_PREFIX`].
-    #[error("the prefix has {len} bytes; at most {} are allowed", MemcachedConfig::MAX_PREFIX)]
-    PrefixTooLong {
-        /// Its length in bytes.
-        len: usize,
-    },
-    /// The connect timeout is zero.
-    #[error("the connect timeout is zero; no connection could ever be made (2 s is the default)")]
-    ZeroConnectTimeout,
-    /// The user or password is not valid for memcached.
-    #[error(
-        "the {part} is empty, or has a character that memcached's authentication file does not allow (a \
-         space, a control character, or a colon in the user name)"
-    )]
-    Login {
-        /// `user` or `password`.
-        part: &'static str,
-    },
-    /// TLS was requested, but this build does not support it.
-    #[error(
-        "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
-    )]
-    TlsNotBuilt,
-    /// A TLS file cannot be used.
-    #[error("{path}: {reason}; expected {expected} in PEM form", path = .path.display())]
-    TlsFile {
-        /// The file.
-        path: PathBuf,
-        /// The expected content.
-        expected: &'static str,
-        /// The problem.
-        reason: String,
-    },
-    /// The client's certificate comes without its key, or the other way round.
-    #[error("the client's {given} is given without its {missing}; mutual TLS needs both")]
-    TlsIncomplete {
-        /// The part that is set.
-        given: &'static str,
-        /// The part that is missing.
-        missing: &'static str,
-    },
-    /// The certificates, key, host and platform are incompatible.
-    #[error("TLS cannot be set up: {reason}")]
-    Tls {
-        /// The cause of the failure.
-        reason: String,
-    },
-}
-
-debug_as_message!(MemcachedConfigError);
-
-crate::backend::common::tls_files::impl_from_tls_problem!(MemcachedConfigError);

@@ -86,7 +86,7 @@ fn findings(
     findings.extend(eviction::findings(stats, settings, config));
     check_data_loss(stats, settings, config.is_guarded(), &mut findings);
     check_connections(stats, settings, &mut findings);
-    check_security(settings, host, config.access.tls.is_some(), &mut findings);
+    check_security(settings, host, config.server.access.tls.is_some(), &mut findings);
     findings
 }
 

@@ -84,7 +84,7 @@ async fn try_connect(shard: &Arc<Shard>) -> Result<!, Failure> {
 }
 
 async fn credentials(shard: &Shard) -> Result<Option<Credentials>, Failure> {
-    shard.dialer.credentials(&shard.config.access.login, &shard.server.to_string()).await
+    shard.dialer.credentials(&shard.config.server.access.login, &shard.server.to_string()).await
 }
 
 /// The inputs for setting up one connection.
@@ -457,7 +457,7 @@ pub(super) async fn call(
 async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
     let mut silence = std::pin::pin!(until_silent(
         &*shard.env,
-        &shard.config.access,
+        &shard.config.server.access,
         &shard.ttls,
         || connection.is_waited_for(),
         || connection.reply_count(),

@@ -83,7 +83,7 @@ impl Vote {
     /// must set both if the request stores anything.
     pub(super) fn new(shard: Arc<Shard>, name: &LockName, owner: OwnerToken) -> Result<Self, NodeError> {
         let session = shard.session()?;
-        let main = keys::main(&shard.config.prefix, name);
+        let main = keys::main(&shard.config.server.prefix, name);
         Ok(Self {
             session,
             auxiliary: keys::auxiliary(&main),

@@ -1,47 +1,53 @@
 //! The settings for reaching one Redis node.
 
 pub(super) mod acl;
-mod error;
 pub(super) mod topology;
 mod url;
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
+use crate::backend::common::access::DEFAULT_CONNECT_TIMEOUT;
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::{Endpoint, join};
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::login::{Login, Password, PasswordFile};
+use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
 use crate::backend::common::typos;
 use crate::backend::redis::config::topology::Topology;
 use crate::env::Env;
 use crate::protocol::safety::replacement::QuarantineTimer;
-pub use error::RedisConfigError;
+
+const REDIS: ServerKind = ServerKind {
+    name: "a Redis",
+    schemes: ("redis", "rediss"),
+    url_form: "redis://[user[:password]@]host[:port][/db], with characters like / # @ percent-encoded in user and \
+               password, and an IPv6 host in brackets",
+    max_prefix: RedisConfig::MAX_PREFIX,
+};
+const SENTINEL_PORT: u16 = 26_379;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as
 /// a whole [Cluster](RedisConfig::cluster). The last two offer weaker guarantees.
 ///
 /// ```
 /// # use redlock::backend::redis::RedisConfig;
-/// # fn main() -> Result<(), redlock::backend::redis::RedisConfigError> {
+/// # fn main() -> Result<(), redlock::StoreConfigError> {
 /// let config = RedisConfig::from_url("redis://locker:s3cret@10.0.0.1:6379/2")?.prefix("billing");
 /// assert_eq!(config.address(), "10.0.0.1:6379/2");
 /// # Ok(()) }
 /// ```
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RedisConfig {
-    pub(super) host: String,
-    pub(super) port: u16,
+    /// Its endpoints are the master, the sentinels, or the seeds of a Cluster.
+    pub(crate) server: ServerConfig,
     /// A Unix socket, which replaces host and port.
     pub(crate) socket: Option<PathBuf>,
     /// `None` if no database was specified, in which case database 0 is used.
     pub(crate) db: Option<u32>,
-    pub(crate) prefix: String,
-    pub(crate) access: Access,
     pub(super) topology: Topology,
     pub(crate) sentinel_login: Login,
     pub(super) restart_guard: bool,
@@ -63,7 +69,7 @@ impl RedisConfig {
     /// The longest prefix, in bytes.
     pub const MAX_PREFIX: usize = 64;
     /// The default prefix.
-    pub const DEFAULT_PREFIX: &'static str = "redlock";
+    pub const DEFAULT_PREFIX: &'static str = DEFAULT_PREFIX;
     /// The default port.
     pub const DEFAULT_PORT: u16 = 6379;
     /// The default timeout for each connection step.
@@ -72,14 +78,16 @@ impl RedisConfig {
     /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for
     /// everything else.
     pub fn new(host: impl Into<String>) -> Self {
+        let server = Endpoint { host: typos::trim(&host.into()).to_owned(), port: Self::DEFAULT_PORT };
+        Self::of(Topology::Fixed, vec![server])
+    }
+
+    fn of(topology: Topology, endpoints: Vec<Endpoint>) -> Self {
         Self {
-            host: typos::trim(&host.into()).to_owned(),
-            port: Self::DEFAULT_PORT,
+            server: ServerConfig::new(&REDIS, endpoints),
             socket: None,
             db: None,
-            prefix: Self::DEFAULT_PREFIX.to_owned(),
-            access: Access::default(),
-            topology: Topology::Fixed,
+            topology,
             sentinel_login: Login::default(),
             restart_guard: false,
             trust_aof: false,
@@ -128,7 +136,7 @@ impl RedisConfig {
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;
-    /// # fn main() -> Result<(), redlock::backend::redis::RedisConfigError> {
+    /// # fn main() -> Result<(), redlock::StoreConfigError> {
     /// let config = RedisConfig::sentinel("mymaster", ["10.0.0.1:26379", "10.0.0.2:26379", "10.0.0.3:26379"])?
     ///     .password("s3cret")
     ///     .sentinel_password("an0ther");
@@ -137,14 +145,16 @@ impl RedisConfig {
     /// ```
     ///
     /// # Errors
-    /// [`RedisConfigError`] if the name is empty, is a URL, has a control character or ends in a
+    /// [`StoreConfigError`] if the name is empty, is a URL, has a control character or ends in a
     /// space. Also if the list is empty, or contains a duplicate or invalid address.
     pub fn sentinel(
         master_name: impl Into<String>,
         sentinels: impl IntoIterator<Item = impl AsRef<str>>,
-    ) -> Result<Self, RedisConfigError> {
-        let topology = Topology::sentinel(master_name.into(), sentinels.into_iter().collect())?;
-        Ok(Self { topology, ..Self::new("") })
+    ) -> Result<Self, StoreConfigError> {
+        let topology = Topology::sentinel(&master_name.into())?;
+        let sentinels =
+            Endpoint::parse_list(typos::without_last_comma(sentinels), SENTINEL_PORT, "sentinels")?;
+        Ok(Self::of(topology, sentinels))
     }
 
     /// A Redis Cluster as **one** node: each lock is stored on the master that serves its slot.
@@ -165,9 +175,11 @@ impl RedisConfig {
     /// [restart guard](crate::LocksBuilder::restart_guard) off.
     ///
     /// # Errors
-    /// [`RedisConfigError`] if the list is empty, or contains a duplicate or invalid address.
-    pub fn cluster(seeds: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, RedisConfigError> {
-        Ok(Self { topology: Topology::cluster(seeds.into_iter().collect())?, ..Self::new("") })
+    /// [`StoreConfigError`] if the list is empty, or contains a duplicate or invalid address.
+    pub fn cluster(seeds: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, StoreConfigError> {
+        let seeds =
+            Endpoint::parse_list(typos::without_last_comma(seeds), Self::DEFAULT_PORT, "Cluster members")?;
+        Ok(Self::of(Topology::Cluster, seeds))
     }
 
     /// Parses `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS. Use
@@ -177,20 +189,27 @@ impl RedisConfig {
     /// `unix://[user[:password]@]/path[?db=N]`.
     ///
     /// # Errors
-    /// [`RedisConfigError`] if the URL is invalid. The error never includes a part of the URL that
+    /// [`StoreConfigError`] if the URL is invalid. The error never includes a part of the URL that
     /// may be a secret.
-    pub fn from_url(url: &str) -> Result<Self, RedisConfigError> {
+    pub fn from_url(url: &str) -> Result<Self, StoreConfigError> {
         Self::refuse_foreign_format(url)?;
         url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
-            Some(reason) => RedisConfigError::Malformed { reason },
+            Some(reason) => Self::bad_url(reason),
             None => error,
         })
     }
 
+    pub(crate) fn bad_url(reason: impl Into<String>) -> StoreConfigError {
+        REDIS.bad_url(reason)
+    }
+
     /// Sets the port (6379).
     #[must_use]
-    pub fn port(self, port: u16) -> Self {
-        Self { port, ..self }
+    pub fn port(mut self, port: u16) -> Self {
+        if self.topology == Topology::Fixed {
+            self.server.endpoints[0].port = port;
+        }
+        self
     }
 
     /// Sets the database number (0 by default).
@@ -202,14 +221,14 @@ impl RedisConfig {
     /// Sets the ACL user; without one it is Redis's `default` user.
     #[must_use]
     pub fn username(mut self, username: impl Into<String>) -> Self {
-        self.access.login.username = Some(username.into());
+        self.server.access.login.username = Some(username.into());
         self
     }
 
     /// Sets the password.
     #[must_use]
     pub fn password(mut self, password: impl Into<String>) -> Self {
-        self.access.login.password = Some(Password::Text(password.into()));
+        self.server.access.login.password = Some(Password::Text(password.into()));
         self
     }
 
@@ -217,7 +236,7 @@ impl RedisConfig {
     /// [`LocksBuilder::password_file`](crate::LocksBuilder::password_file).
     #[must_use]
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.access.login.password = Some(Password::File(PasswordFile::new(path)));
+        self.server.access.login.password = Some(Password::File(PasswordFile::new(path)));
         self
     }
 
@@ -254,15 +273,16 @@ impl RedisConfig {
     /// [`RedisConfig::MAX_PREFIX`] bytes. With an empty prefix the key is the name itself. Prefix
     /// `a` with name `b:c` is the same key as prefix `a:b` with name `c`.
     #[must_use]
-    pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), ..self }
+    pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.server.prefix = prefix.into();
+        self
     }
 
     /// Enables TLS with these files. Needs the cargo feature `tls`, or
     /// [another TLS feature](crate#tls).
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
-        self.access.tls = Some(files);
+        self.server.access.tls = Some(files);
         self
     }
 
@@ -270,7 +290,7 @@ impl RedisConfig {
     /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
     pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
-        self.access.connect_timeout = connect_timeout;
+        self.server.access.connect_timeout = connect_timeout;
         self
     }
 
@@ -311,10 +331,8 @@ impl RedisConfig {
     pub fn address(&self) -> String {
         let server = match &self.topology {
             Topology::Fixed => self.server_address(),
-            Topology::Sentinel { master_name, sentinels } => {
-                format!("sentinel:{master_name}@{}", join(sentinels))
-            }
-            Topology::Cluster { seeds } => format!("cluster:{}", join(seeds)),
+            Topology::Sentinel { master_name } => format!("sentinel:{master_name}@{}", self.server.address()),
+            Topology::Cluster => format!("cluster:{}", self.server.address()),
         };
         match self.database() {
             0 => server,
@@ -325,28 +343,38 @@ impl RedisConfig {
 
     /// Returns a copy of this configuration that connects directly to the server at `endpoint`.
     pub(super) fn at(&self, endpoint: &Endpoint) -> Self {
-        let Endpoint { host, port } = endpoint.clone();
-        Self { host, port, topology: Topology::Fixed, sentinel_login: Login::default(), ..self.clone() }
+        let server = ServerConfig { endpoints: vec![endpoint.clone()], ..self.server.clone() };
+        Self { server, topology: Topology::Fixed, sentinel_login: Login::default(), ..self.clone() }
     }
 
     /// How to reach the sentinel at `endpoint`.
     pub(super) fn at_sentinel(&self, endpoint: &Endpoint) -> Self {
-        let access = Access { login: self.sentinel_login.clone(), ..self.access.clone() };
-        Self { access, db: None, ..self.at(endpoint) }
+        let mut config = Self { db: None, ..self.at(endpoint) };
+        config.server.access.login = self.sentinel_login.clone();
+        config
     }
 
     /// Whether this describes a Cluster rather than a single master.
     pub(crate) fn is_cluster(&self) -> bool {
-        matches!(self.topology, Topology::Cluster { .. })
+        self.topology == Topology::Cluster
     }
 
     /// The name by which the sentinels know the master.
-    #[cfg(feature = "config")]
     pub(crate) fn master_name(&self) -> Option<&str> {
         match &self.topology {
-            Topology::Sentinel { master_name, .. } => Some(master_name),
-            Topology::Fixed | Topology::Cluster { .. } => None,
+            Topology::Sentinel { master_name } => Some(master_name),
+            Topology::Fixed | Topology::Cluster => None,
         }
+    }
+
+    /// The listed sentinels.
+    pub(super) fn sentinels(&self) -> &[Endpoint] {
+        if self.topology.has_sentinels() { &self.server.endpoints } else { &[] }
+    }
+
+    /// The sentinels or seeds that are given as a host name rather than an IP address.
+    pub(super) fn named_hosts(&self) -> impl Iterator<Item = &Endpoint> {
+        self.server.endpoints.iter().filter(|host| self.topology != Topology::Fixed && host.is_name())
     }
 
     /// The number of the database.
@@ -354,24 +382,14 @@ impl RedisConfig {
         self.db.unwrap_or(0)
     }
 
+    /// The server of a configuration without sentinels or a Cluster, such as one from [`at`](Self::at).
     pub(super) fn endpoint(&self) -> Endpoint {
-        Endpoint { host: self.host.clone(), port: self.port }
+        self.server.endpoints[0].clone()
     }
 
     /// The server's host and port. `None` for Sentinel, a Cluster or a Unix socket.
     pub(crate) fn single_server(&self) -> Option<Endpoint> {
         (self.topology == Topology::Fixed && self.socket.is_none()).then(|| self.endpoint())
-    }
-
-    /// The servers that this configuration names: one server, the sentinels or the seeds. A Unix
-    /// socket has none.
-    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
-        match &self.topology {
-            Topology::Fixed => Vec::from_iter(self.single_server()),
-            Topology::Sentinel { sentinels: servers, .. } | Topology::Cluster { seeds: servers } => {
-                servers.clone()
-            }
-        }
     }
 
     /// The address of a single server, without the database.
@@ -380,11 +398,11 @@ impl RedisConfig {
     }
 
     /// Creates the dialer. This blocks the thread while it reads the TLS files.
-    pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, RedisConfigError> {
+    pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, StoreConfigError> {
         // Sentinels and Cluster members report IP addresses, but certificates are issued for names,
         // so pass the configured names as aliases.
-        let aliases = self.topology.named_hosts().map(|server| server.host.clone()).collect();
-        Ok(Dialer::new(&self.access, TlsProfile { aliases, ..TlsProfile::default() }, env)?)
+        let aliases = self.named_hosts().map(|server| server.host.clone()).collect();
+        Ok(Dialer::new(&self.server.access, TlsProfile { aliases, ..TlsProfile::default() }, env)?)
     }
 
     /// Completes a configuration that was parsed from a URL with the settings in `common`, which
@@ -392,64 +410,58 @@ impl RedisConfig {
     /// database and login are only used if the URL has none. User and password always come from the
     /// same source.
     pub(crate) fn completed_by(self, common: &Self) -> Self {
-        let mut access = common.access.clone();
-        if self.access.login.is_set() {
-            access.login = self.access.login;
+        let mut access = common.server.access.clone();
+        if self.server.access.login.is_set() {
+            access.login = self.server.access.login;
         }
 
         // A Unix socket has no TLS, even if the other nodes do.
-        access.tls = if self.socket.is_some() { None } else { access.tls.or(self.access.tls) };
+        access.tls = if self.socket.is_some() { None } else { access.tls.or(self.server.access.tls) };
 
-        Self { db: self.db.or(common.db), prefix: common.prefix.clone(), access, ..self }
+        let server = ServerConfig { prefix: common.server.prefix.clone(), access, ..self.server };
+        Self { db: self.db.or(common.db), server, ..self }
     }
 
     /// Whether TLS is enabled.
     pub(crate) fn has_tls(&self) -> bool {
-        self.access.tls.is_some()
+        self.server.access.tls.is_some()
     }
 
     /// Validates the complete configuration.
-    pub(crate) fn validate(&self) -> Result<(), RedisConfigError> {
+    pub(crate) fn validate(&self) -> Result<(), StoreConfigError> {
         self.validate_topology()?;
 
         if self.socket.is_some() && self.has_tls() {
-            return Err(RedisConfigError::UnixSocket);
+            return Err(url::bad_socket());
         }
-        if self.prefix.len() > Self::MAX_PREFIX {
-            return Err(RedisConfigError::PrefixTooLong { len: self.prefix.len() });
-        }
-        if self.access.connect_timeout.is_zero() {
-            return Err(RedisConfigError::ZeroConnectTimeout);
-        }
-        Ok(())
+        self.server.validate()
     }
 
     /// Rejects settings that do not fit the topology (a single server, Sentinel or a Cluster).
-    fn validate_topology(&self) -> Result<(), RedisConfigError> {
-        if self.topology == Topology::Fixed && self.host.is_empty() {
-            return Err(RedisConfigError::MissingHost);
+    fn validate_topology(&self) -> Result<(), StoreConfigError> {
+        if self.topology == Topology::Fixed && self.endpoint().host.is_empty() {
+            return Err(StoreConfigError::setting(
+                "nodes",
+                "the host of the Redis server is missing; expected host:port",
+            ));
         }
         if self.is_cluster() && self.restart_guard {
-            return Err(RedisConfigError::ClusterGuard);
+            let problem = "the restart guard is configured, but a Redis Cluster does not support it; use independent \
+                           masters, or a master behind Sentinel";
+            return Err(StoreConfigError::setting("restartGuard", problem));
         }
         if self.is_cluster() && self.database() != 0 {
-            return Err(RedisConfigError::ClusterDatabase { db: self.database() });
+            let problem = format!(
+                "database {} is configured, but a Redis Cluster has only database 0",
+                self.database()
+            );
+            return Err(StoreConfigError::setting("db", problem));
         }
         if self.sentinel_login.is_set() && !self.topology.has_sentinels() {
-            return Err(RedisConfigError::NoSentinels);
+            let problem = "a user or password for sentinels is given, but no sentinels are configured; see RedisConfig::sentinel";
+            return Err(StoreConfigError::setting("sentinelPassword", problem));
         }
         Ok(())
-    }
-}
-
-impl fmt::Debug for RedisConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedisConfig")
-            .field("address", &self.address())
-            .field("prefix", &self.prefix)
-            .field("access", &self.access)
-            .field("sentinel_login", &self.sentinel_login)
-            .finish()
     }
 }
 
@@ -462,6 +474,6 @@ mod tests {
     fn tls_is_refused_where_it_is_not_built_in() {
         let config = RedisConfig::from_url("rediss://h").unwrap();
         let env: Arc<dyn Env> = Arc::new(crate::env::RealEnv::start(|_| ()).unwrap());
-        assert_eq!(config.dialer(&env).err(), Some(RedisConfigError::TlsNotBuilt));
+        assert_eq!(config.dialer(&env).err(), Some(StoreConfigError::TlsNotBuilt));
     }
 }

@@ -44,7 +44,7 @@ impl Opener {
         member: usize,
     ) -> Result<Candidate, ConnectError> {
         let credentials = self.credentials.as_ref();
-        let server = &shared.config.members[member];
+        let server = &shared.config.server.endpoints[member];
 
         let (resolved, lookup_time) = resolve(&shared.dialer, server).await?;
         let connection = connect(shared, server, &resolved, lookup_time, credentials).await?;

@@ -1,18 +1,24 @@
 //! How to reach an ensemble, and how long its sessions last.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::url;
-use crate::backend::common::access::Access;
-use crate::backend::common::endpoint::{self, Endpoint, ListError, MAX_LISTED};
+use crate::backend::common::config_error::StoreConfigError;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::login::Login;
-use crate::backend::common::tls_files::TlsProblem;
+use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
 use crate::backend::common::typos;
-use crate::id::debug_as_message;
+use crate::backend::common::url::{ServerUrl, decode_strictly};
 use crate::protocol::safety::replacement::QuarantineTimer;
 
+const ZOOKEEPER: ServerKind = ServerKind {
+    name: "a ZooKeeper",
+    schemes: ("zookeeper", "zookeepers"),
+    url_form: "zookeeper://[user:password@]host[:port],host2[:port][/path], or zookeepers:// for TLS",
+    max_prefix: ZooKeeperConfig::MAX_PREFIX,
+};
+/// The servers of an ensemble, for messages.
+pub(super) const MEMBERS: &str = "ZooKeeper members";
 /// The lower limit of the connect timeout, the touch delay and the session timeout.
 const MIN_DURATION: Duration = Duration::from_millis(10);
 /// The upper limit of the connect timeout and of the touch delay.
@@ -20,13 +26,11 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` does not show the
 /// password.
-#[derive(Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ZooKeeperConfig {
-    pub(crate) members: Vec<Endpoint>,
+    pub(crate) server: ServerConfig,
     /// The path from the URL, below which all znodes are stored. Empty for the root.
     pub(crate) folder: String,
-    pub(crate) prefix: String,
-    pub(crate) access: Access,
     pub(super) session_timeout: Option<Duration>,
     pub(super) touch_delay: Duration,
     pub(super) longest_ttl: Duration,
@@ -37,114 +41,11 @@ pub struct ZooKeeperConfig {
     pub(super) for_reader: bool,
 }
 
-/// An error in a [`ZooKeeperConfig`]. Never contains a secret.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ZooKeeperConfigError {
-    /// The URL has an unsupported scheme.
-    #[error("expected zookeeper://[user:password@]host[:port],... or zookeepers:// for TLS")]
-    Scheme,
-    /// There is no member.
-    #[error("no member is named; expected host[:port], several of them separated by commas")]
-    MissingHost,
-    /// A member is not a valid `host[:port]`, or is listed twice.
-    #[error("member {position}: {reason}; expected host[:port], such as 10.0.0.1:2181 or [::1]:2181")]
-    Member {
-        /// The member's position in the list, starting at 1.
-        position: usize,
-        /// The problem.
-        reason: &'static str,
-    },
-    /// The URL contains an unsupported component.
-    #[error("the URL has a {part}, which is not supported")]
-    Trailing {
-        /// The unsupported part.
-        part: &'static str,
-    },
-    /// A part of the URL has a control character, or is not valid percent-encoded UTF-8.
-    #[error("the {part} in the URL is not valid percent-encoded UTF-8 without control characters")]
-    Encoding {
-        /// The invalid part.
-        part: &'static str,
-    },
-    /// The user or the password is missing, or the user name contains a colon.
-    #[error("digest authentication needs a user without a colon, and a password")]
-    Login,
-    /// The URL has an `@` after a slash, so its path may be a part of a password.
-    #[error(
-        "the URL has an `@` after a slash, so a password could become a path that anybody can list. If the \
-         `@` belongs to the path, write %40 for it. If the slash belongs to the password, write %2F for it. \
-         That moves the locks, so stop every client that has this setting first, and change the password if \
-         this URL was in use"
-    )]
-    AtSignInPath,
-    /// The path or the prefix has an empty segment.
-    #[error("the {part} has an empty segment; expected names separated by single slashes")]
-    Path {
-        /// `path` or `prefix`.
-        part: &'static str,
-    },
-    /// The path or the prefix is longer than [`ZooKeeperConfig::MAX_PREFIX`].
-    #[error("the {part} has {len} bytes; at most {} are allowed", ZooKeeperConfig::MAX_PREFIX)]
-    PathTooLong {
-        /// `path` or `prefix`.
-        part: &'static str,
-        /// Its length in bytes.
-        len: usize,
-    },
-    /// A duration is out of range.
-    #[error("{what} is out of range; expected {expected}")]
-    Duration {
-        /// The name of the setting.
-        what: &'static str,
-        /// The allowed range.
-        expected: &'static str,
-    },
-    /// TLS was requested without any trusted certificate authorities.
-    #[error("TLS needs a file with the certificates of the authorities to trust (caFile, REDLOCK_CA_FILE)")]
-    TlsWithoutCa,
-    /// A client certificate without its key, or a key without its certificate.
-    #[error("a client certificate needs both a certificate file and a key file")]
-    TlsIncomplete,
-    /// A file cannot be read or used.
-    #[error("cannot use {}: {reason}; expected {expected}, as PEM", path.display())]
-    TlsFile {
-        /// The file.
-        path: PathBuf,
-        /// The expected content.
-        expected: &'static str,
-        /// The reason why the file cannot be used.
-        reason: String,
-    },
-    /// TLS cannot be set up.
-    #[error("TLS cannot be set up: {reason}")]
-    Tls {
-        /// The cause of the failure.
-        reason: String,
-    },
-    /// This build does not support TLS.
-    #[error("TLS is configured, but this program was built without the cargo feature `tls`")]
-    NoTls,
-}
-
-debug_as_message!(ZooKeeperConfigError);
-
-impl From<TlsProblem> for ZooKeeperConfigError {
-    fn from(problem: TlsProblem) -> Self {
-        match problem {
-            TlsProblem::File { path, expected, reason } => Self::TlsFile { path, expected, reason },
-            TlsProblem::Incomplete { .. } => Self::TlsIncomplete,
-            TlsProblem::Unusable { reason } => Self::Tls { reason },
-            TlsProblem::NotBuilt => Self::NoTls,
-        }
-    }
-}
-
 impl ZooKeeperConfig {
     /// The default port.
     pub const DEFAULT_PORT: u16 = 2181;
     /// The default prefix.
-    pub const DEFAULT_PREFIX: &'static str = "redlock";
+    pub const DEFAULT_PREFIX: &'static str = DEFAULT_PREFIX;
     /// The longest prefix, and the longest path in a URL, in bytes.
     pub const MAX_PREFIX: usize = 1_024;
     /// The default of [`touch_delay`](Self::touch_delay). It fits `tickTime` 2 s and `syncLimit` 5,
@@ -155,21 +56,15 @@ impl ZooKeeperConfig {
     /// node does not discover others.
     ///
     /// # Errors
-    /// [`ZooKeeperConfigError::MissingHost`] and [`ZooKeeperConfigError::Member`].
-    pub fn new<I: IntoIterator<Item: AsRef<str>>>(members: I) -> Result<Self, ZooKeeperConfigError> {
-        let wrong = |position, reason| ZooKeeperConfigError::Member { position, reason };
-        let members = typos::without_last_comma(members);
-        let members = Endpoint::parse_list(members, Self::DEFAULT_PORT).map_err(|error| match error {
-            ListError::Empty => ZooKeeperConfigError::MissingHost,
-            ListError::TooLong => wrong(MAX_LISTED + 1, "a list can have at most 1,000 members"),
-            ListError::Invalid { number, reason } => wrong(number, reason),
-            ListError::Duplicate { number, .. } => wrong(number, "it is named twice"),
-        })?;
+    /// [`StoreConfigError`] if the list is empty, or contains a duplicate or invalid address.
+    pub fn new<I: IntoIterator<Item: AsRef<str>>>(members: I) -> Result<Self, StoreConfigError> {
+        let members = Endpoint::parse_list(typos::without_last_comma(members), Self::DEFAULT_PORT, MEMBERS)?;
+        let mut server = ServerConfig::new(&ZOOKEEPER, members);
+        server.access.connect_timeout = Duration::from_secs(3);
+
         Ok(Self {
-            members,
+            server,
             folder: String::new(),
-            prefix: Self::DEFAULT_PREFIX.to_owned(),
-            access: Access { connect_timeout: Duration::from_secs(3), ..Access::default() },
             session_timeout: None,
             touch_delay: Self::DEFAULT_TOUCH_DELAY,
             longest_ttl: Duration::from_secs(30),
@@ -184,24 +79,33 @@ impl ZooKeeperConfig {
     /// Write an `@` in the path as `%40`, and a slash in the password as `%2F`.
     ///
     /// # Errors
-    /// [`ZooKeeperConfigError`]; it never includes the URL's contents.
-    pub fn from_url(url: &str) -> Result<Self, ZooKeeperConfigError> {
-        url::parse(url)
+    /// [`StoreConfigError`]; it never includes the URL's contents.
+    pub fn from_url(url: &str) -> Result<Self, StoreConfigError> {
+        let url = ZOOKEEPER.split_url(url)?;
+        let folder = folder_in(&url)?;
+
+        let mut config = Self { folder, ..Self::new(url.endpoints.split(','))? };
+        config.server.set_access(&url)?;
+
+        // A URL cannot name the CA file, so that may still be set later.
+        config.validate_values()?;
+        Ok(config)
     }
 
     /// The znodes of locks are `/prefix/name`, or `/name` if the prefix is empty. Slashes in the
     /// prefix create nested znodes. The default is `redlock`. At most
     /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
     #[must_use]
-    pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), ..self }
+    pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.server.prefix = prefix.into();
+        self
     }
 
     /// Authenticates with the `digest` scheme. Every znode that is created then belongs to this
     /// user alone (`CREATOR_ALL`). Without a login, znodes are open to everybody (`world:anyone`).
     #[must_use]
     pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        self.access.login = Login::new(user, password);
+        self.server.access.login = Login::new(user, password);
         self
     }
 
@@ -213,7 +117,7 @@ impl ZooKeeperConfig {
     /// provider becomes that default, and a later `install_default()` fails.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
-        self.access.tls.get_or_insert_default().ca = Some(path.into());
+        self.server.access.tls.get_or_insert_default().ca = Some(path.into());
         self
     }
 
@@ -221,7 +125,7 @@ impl ZooKeeperConfig {
     /// its private key.
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        let tls = self.access.tls.get_or_insert_default();
+        let tls = self.server.access.tls.get_or_insert_default();
         tls.cert = Some(certificate.into());
         tls.key = Some(key.into());
         self
@@ -253,7 +157,7 @@ impl ZooKeeperConfig {
     /// that reports a backlog is given more time.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.access.connect_timeout = timeout;
+        self.server.access.connect_timeout = timeout;
         self
     }
 
@@ -269,12 +173,12 @@ impl ZooKeeperConfig {
 
     /// The node's address, without credentials: `host:port,host2:port/path`.
     pub fn address(&self) -> String {
-        format!("{}{}", endpoint::join(&self.members), self.folder)
+        format!("{}{}", self.server.address(), self.folder)
     }
 
     /// The `prefix` with which `[lock.zookeeper]` has this node's znodes. That table has no path.
     pub(super) fn describe_table_prefix(&self) -> String {
-        let root = format!("{}/{}", self.folder, self.prefix);
+        let root = format!("{}/{}", self.folder, self.server.prefix);
         format!("prefix = {:?}", root.trim_matches('/'))
     }
 
@@ -290,73 +194,137 @@ impl ZooKeeperConfig {
     }
 
     /// Validates the settings without reading files or contacting a server.
-    pub(crate) fn validate(&self) -> Result<(), ZooKeeperConfigError> {
-        validate_duration("connectTimeout", self.access.connect_timeout)?;
+    pub(crate) fn validate(&self) -> Result<(), StoreConfigError> {
+        self.validate_values()?;
+
+        if self.server.access.tls.as_ref().is_some_and(|tls| tls.ca.is_none()) {
+            let problem = "TLS needs a file with the certificates of the authorities to trust (caFile, REDLOCK_CA_FILE)";
+            return Err(StoreConfigError::setting("caFile", problem));
+        }
+        Ok(())
+    }
+
+    fn validate_values(&self) -> Result<(), StoreConfigError> {
+        let access = &self.server.access;
+        validate_duration("connectTimeout", access.connect_timeout)?;
         validate_duration("touchDelay", self.touch_delay)?;
 
         // The wire protocol sends the timeout as a signed 32-bit number of milliseconds.
         let timeout = self.requested();
         if timeout < MIN_DURATION || timeout.as_millis() > i32::MAX as u128 {
-            return Err(ZooKeeperConfigError::Duration {
-                what: "the session timeout",
-                expected: "10 ms to 24 days",
-            });
+            let problem = "the session timeout is out of range; expected 10 ms to 24 days";
+            return Err(StoreConfigError::setting("sessionTimeout", problem));
         }
 
         // The scheme `digest` separates user and password by a colon.
-        let login = &self.access.login;
-        let is_bad_user = login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'));
-        if is_bad_user || login.fixed_password() == Some("") {
-            return Err(ZooKeeperConfigError::Login);
+        let is_bad_user =
+            access.login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'));
+        if is_bad_user || access.login.fixed_password() == Some("") {
+            let problem = "digest authentication needs a user without a colon, and a password";
+            return Err(StoreConfigError::setting("username", problem));
         }
 
         validate_path("path", self.folder.strip_prefix('/').unwrap_or(""))?;
-        validate_path("prefix", &self.prefix)?;
-        self.validate_tls()
-    }
-
-    fn validate_tls(&self) -> Result<(), ZooKeeperConfigError> {
-        let Some(tls) = &self.access.tls else { return Ok(()) };
-
-        if cfg!(not(feature = "_tls")) {
-            return Err(ZooKeeperConfigError::NoTls);
+        validate_path("prefix", &self.server.prefix)?;
+        if access.tls.is_some() && cfg!(not(feature = "_tls")) {
+            return Err(StoreConfigError::TlsNotBuilt);
         }
-        if tls.incomplete().is_some() {
-            return Err(ZooKeeperConfigError::TlsIncomplete);
-        }
-        if tls.ca.is_none() {
-            return Err(ZooKeeperConfigError::TlsWithoutCa);
-        }
-        Ok(())
+        self.server.validate()
     }
 }
 
-fn validate_duration(what: &'static str, value: Duration) -> Result<(), ZooKeeperConfigError> {
+/// The decoded path of a URL.
+fn folder_in(url: &ServerUrl<'_>) -> Result<String, StoreConfigError> {
+    // Reject members that are listed after the path. They would become part of the path, and the
+    // client would use a different set of locks.
+    if url.path.contains([',', ';', ' ']) || url.repeats_scheme() {
+        return Err(ZOOKEEPER.bad_url(
+            "a member follows the path or repeats the scheme; write each once, as in zookeeper://A,B,C/PATH (in \
+             a path, %2C is a comma, %3B a semicolon and %20 a space)",
+        ));
+    }
+
+    // A slash ends the list of members, so `user:/secret@host` would name the member `user`, and
+    // store the password as a znode that anybody can list.
+    if url.path.contains('@') {
+        return Err(StoreConfigError::setting(
+            "path",
+            "the URL has an `@` after a slash, so a password could become a path that anybody can list. If the \
+             `@` belongs to the path, write %40 for it. If the slash belongs to the password, write %2F for it. \
+             That moves the locks, so stop every client that has this setting first, and change the password if \
+             this URL was in use",
+        ));
+    }
+
+    let decoded =
+        decode_strictly(url.path.trim_end_matches('/')).and_then(|bytes| String::from_utf8(bytes).ok());
+    match decoded {
+        Some(folder) if !folder.contains(char::is_control) => Ok(folder),
+        _ => Err(ZOOKEEPER.bad_url("the path is not percent-encoded UTF-8 without control characters")),
+    }
+}
+
+fn validate_duration(key: &'static str, value: Duration) -> Result<(), StoreConfigError> {
     if !(MIN_DURATION..=MAX_DURATION).contains(&value) {
-        return Err(ZooKeeperConfigError::Duration { what, expected: "10 ms to 366 days" });
+        return Err(StoreConfigError::setting(
+            key,
+            format!("{key} is out of range; expected 10 ms to 366 days"),
+        ));
     }
     Ok(())
 }
 
-fn validate_path(part: &'static str, path: &str) -> Result<(), ZooKeeperConfigError> {
-    if path.len() > ZooKeeperConfig::MAX_PREFIX {
-        return Err(ZooKeeperConfigError::PathTooLong { part, len: path.len() });
-    }
+fn validate_path(key: &'static str, path: &str) -> Result<(), StoreConfigError> {
+    StoreConfigError::check_length(key, path, ZooKeeperConfig::MAX_PREFIX)?;
+
     if !path.is_empty() && path.split('/').any(str::is_empty) {
-        return Err(ZooKeeperConfigError::Path { part });
+        let problem = format!("the {key} has an empty segment; expected names separated by single slashes");
+        return Err(StoreConfigError::setting(key, problem));
     }
     Ok(())
 }
 
-impl fmt::Debug for ZooKeeperConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ZooKeeperConfig")
-            .field("address", &self.address())
-            .field("prefix", &self.prefix)
-            .field("access", &self.access)
-            .field("session_timeout", &self.session_timeout)
-            .field("touch_delay", &self.touch_delay)
-            .field("longest_ttl", &self.longest_ttl)
-            .finish_non_exhaustive()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(url: &str) -> ZooKeeperConfig {
+        ZooKeeperConfig::from_url(url).unwrap()
+    }
+
+    #[test]
+    fn a_url_sets_what_it_names_and_nothing_else() {
+        let plain = parse("zookeeper://ZK1,10.0.0.2:7,[0:0::1]");
+        assert_eq!(plain, ZooKeeperConfig::new(["zk1:2181", "10.0.0.2:7", "[::1]:2181"]).unwrap());
+        assert_eq!(plain.address(), "zk1:2181,10.0.0.2:7,[::1]:2181");
+        assert_eq!(parse("zookeeper://h/a/b/").address(), "h:2181/a/b");
+        assert_eq!(parse("zookeeper://h:7/app%40prod").folder, "/app@prod");
+    }
+
+    #[test]
+    fn path_that_may_be_a_password_is_refused() {
+        for url in ["u:/secret@h:7/app", "u:12/se@cret@h", "u:p@ss/secret@h/", "h/app@prod"] {
+            let error = ZooKeeperConfig::from_url(&format!("zookeeper://{url}")).unwrap_err();
+            assert!(error.to_string().contains("`@` after a slash"), "{url}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_configuration_that_cannot_work_is_refused() {
+        let config = || ZooKeeperConfig::new(["h"]).unwrap();
+        assert_eq!(config().prefix("").validate(), Ok(()));
+
+        for (wrong, config) in [
+            ("sessionTimeout", config().session_timeout(Duration::MAX)),
+            ("touchDelay", config().touch_delay(Duration::ZERO)),
+            ("prefix", config().prefix("a//b")),
+            ("prefix", config().prefix("a".repeat(ZooKeeperConfig::MAX_PREFIX + 1))),
+            ("username", config().login("a:b", "c")),
+        ] {
+            assert!(
+                matches!(config.validate(), Err(StoreConfigError::Setting { key, .. }) if key == wrong),
+                "{wrong}"
+            );
+        }
     }
 }

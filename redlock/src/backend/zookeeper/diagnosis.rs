@@ -46,7 +46,7 @@ pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>)
         }
     }
 
-    let members = shared.config.members.iter().zip(errors);
+    let members = shared.config.server.endpoints.iter().zip(errors);
     let diagnoses = join_all(members.map(|(member, error)| explain(&shared.dialer, member, error))).await;
     let failures = || diagnoses.iter().map(|diagnosis| &diagnosis.failure);
 
@@ -59,7 +59,7 @@ pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>)
         None => reported.kind,
     };
 
-    let members = shared.config.members.iter().zip(failures());
+    let members = shared.config.server.endpoints.iter().zip(failures());
     let reasons: Vec<_> = members.map(|(member, failure)| format!("{member}: {failure}")).collect();
     let failure = Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; ")));
     Diagnosis {

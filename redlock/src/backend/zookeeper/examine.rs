@@ -35,7 +35,7 @@ pub(super) async fn examine(
     check_security(shared, &mut findings);
 
     let mut examination = Examination::new(findings);
-    if let [only] = &shared.config.members[..] {
+    if let [only] = &shared.config.server.endpoints[..] {
         examination.host = Some(only.host.to_string());
     }
     examination.quarantine = shared.quarantine.left();
@@ -60,7 +60,7 @@ async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<Finding> {
     let Ok(credentials) = credentials(shared).await else { return Vec::new() };
     let credentials = credentials.as_ref();
 
-    addresses::compare_all(&shared.dialer, &WORDING, &shared.config.members, |member, address| {
+    addresses::compare_all(&shared.dialer, &WORDING, &shared.config.server.endpoints, |member, address| {
         Box::pin(identify(shared, member, address, credentials))
     })
     .await
@@ -86,7 +86,7 @@ async fn identify(
     }
 
     let identity = EnsembleIdentity::read(&client, &shared.tree);
-    within(&*shared.env, shared.config.access.connect_timeout, identity).await?.ok()
+    within(&*shared.env, shared.config.server.access.connect_timeout, identity).await?.ok()
 }
 
 async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Result<Vec<Duration>, NodeError> {
@@ -102,15 +102,15 @@ async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Resu
 
 /// Reports on TLS and on the login. An ensemble on this machine needs neither.
 fn check_security(shared: &ZooKeeperState, findings: &mut Vec<Finding>) {
-    let is_local = shared.config.members.iter().all(|member| is_this_machine(&member.host));
+    let is_local = shared.config.server.endpoints.iter().all(|member| is_this_machine(&member.host));
 
-    if shared.config.access.tls.is_some() {
+    if shared.config.server.access.tls.is_some() {
         findings.push(Finding::encrypted());
     } else if !is_local {
         findings.push(Finding::plain_text());
     }
 
-    if !shared.config.access.login.is_set() && !is_local {
+    if !shared.config.server.access.login.is_set() && !is_local {
         findings.push(
             Code::NoLogin
                 .warning("anybody who can connect to it can change the locks")

@@ -110,16 +110,16 @@ pub(super) async fn speaks_other_protocol(dialer: &Dialer, member: &Endpoint) ->
 pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<String, String> {
     // Locks do not need the version, so only an operator's check pays for an extra TLS handshake to
     // get it.
-    if shared.config.access.tls.is_some() && !shared.config.for_reader {
+    if shared.config.server.access.tls.is_some() && !shared.config.for_reader {
         return Err("over TLS, only `redlock doctor` asks for it".to_owned());
     }
 
-    let member = &shared.config.members[member];
+    let member = &shared.config.server.endpoints[member];
     version_of(shared, member).await.map_err(|problem| format!("{member}: {problem}"))
 }
 
 async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String, String> {
-    let timeout = shared.config.access.connect_timeout;
+    let timeout = shared.config.server.access.connect_timeout;
     match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
         Some(Ok(text)) => parse(&text),
         Some(Err(error)) => Err(error.to_string()),
@@ -130,7 +130,7 @@ async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String
 /// Returns a finding for each member that is not serving. The member with the index `serving` has
 /// just replied in a session, and is not asked.
 pub(super) async fn absent_members(shared: &ZooKeeperState, serving: usize) -> Vec<Finding> {
-    let others = shared.config.members.iter().enumerate().filter(|&(index, _)| index != serving);
+    let others = shared.config.server.endpoints.iter().enumerate().filter(|&(index, _)| index != serving);
     let findings = others.map(|(_, member)| absence(shared, member));
     join_all(findings).await.into_iter().flatten().collect()
 }
@@ -138,7 +138,7 @@ pub(super) async fn absent_members(shared: &ZooKeeperState, serving: usize) -> V
 /// Explains why a member is not serving, with advice. Returns `None` if it is healthy.
 async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<Finding> {
     // A TLS handshake doubles the number of round trips.
-    let timeout = if shared.config.access.tls.is_some() { 2 * TIMEOUT } else { TIMEOUT };
+    let timeout = if shared.config.server.access.tls.is_some() { 2 * TIMEOUT } else { TIMEOUT };
 
     let (problem, advice) = match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
         Some(Ok(text)) if text.contains(NOT_SERVING) => {
@@ -158,14 +158,14 @@ async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<Finding> 
 
 /// Whether the member with this index says that it has no leader.
 pub(super) async fn lacks_leader(shared: &ZooKeeperState, member: usize) -> bool {
-    reports(shared, &shared.config.members[member], NOT_SERVING).await
+    reports(shared, &shared.config.server.endpoints[member], NOT_SERVING).await
 }
 
 /// Whether the server at this address says that it belongs to no ensemble.
 pub(super) async fn is_standalone(shared: &ZooKeeperState, address: SocketAddr) -> bool {
     // With TLS the client library chooses the address, so the caller's session may be at another
     // server.
-    if shared.config.access.tls.is_some() {
+    if shared.config.server.access.tls.is_some() {
         return false;
     }
 

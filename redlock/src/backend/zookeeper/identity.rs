@@ -188,7 +188,7 @@ mod tests {
     fn each_member_accounts_for_one_address_of_its_host() {
         let config = "server.1=A:2888:3888:participant;0.0.0.0:2181\nserver.2=[::1]:2888:3888\nversion=0";
         let layout = Layout::parse(config, 1);
-        let list = |addresses: [&str; 2]| Endpoint::parse_list(addresses, 2181).unwrap();
+        let list = |addresses: [&str; 2]| Endpoint::parse_list(addresses, 2181, "members").unwrap();
 
         assert!(layout.accounts_for("a", &list(["a", "[::1]"])));
         assert!(layout.accounts_for("::1", &list(["a", "[::1]"])));

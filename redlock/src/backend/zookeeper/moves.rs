@@ -20,7 +20,7 @@ pub(super) async fn until_moved(
     resolved: &[SocketAddr],
 ) -> Failure {
     let mut moves = Vec::new();
-    for (index, member) in shared.config.members.iter().enumerate() {
+    for (index, member) in shared.config.server.endpoints.iter().enumerate() {
         if index == session.member {
             moves.push(until_own_moved(shared, session, member, resolved.to_vec()).boxed());
         } else {
@@ -49,7 +49,7 @@ async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &
     let known = shared.dialer.resolve_fresh(member).await.unwrap_or_default();
     let is_same = |addresses| async move {
         let check = shows_marker(shared, session, member, addresses);
-        let shown = within(&*shared.env, shared.config.access.connect_timeout, check).await;
+        let shown = within(&*shared.env, shared.config.server.access.connect_timeout, check).await;
         Ok(!matches!(shown, Some(Ok(false))))
     };
     shared.dialer.until_moved(member, known, is_same).await

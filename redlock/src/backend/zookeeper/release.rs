@@ -120,7 +120,7 @@ impl ZooKeeperState {
 
     /// The deadline for a request that does not have its own.
     pub(super) fn default_deadline(&self) -> Instant {
-        let connected_by = self.env.now().saturating_add(self.config.access.connect_timeout * 2);
+        let connected_by = self.env.now().saturating_add(self.config.server.access.connect_timeout * 2);
         connected_by.saturating_add(Duration::from_secs(5))
     }
 

@@ -65,9 +65,9 @@ pub(super) async fn until_silent(
 ) -> Failure {
     // If there are other addresses to try, cap the node timeout, so that it does not delay the
     // failover.
-    let mut access = shared.config.access.clone();
+    let mut access = shared.config.server.access.clone();
     let has_other_address = resolved.len() > 1 && session.target.address.is_some();
-    if shared.config.members.len() > 1 || has_other_address {
+    if shared.config.server.endpoints.len() > 1 || has_other_address {
         access.node_timeout = access.node_timeout.map(|timeout| timeout.min(access.connect_timeout));
     }
 
@@ -145,15 +145,19 @@ async fn until_cut_off(
 /// possible, because the whole ensemble may be overloaded.
 async fn find_spared(shared: &ZooKeeperState, session: &Session, stall: Stall) -> Search {
     let env = &*shared.env;
-    let timeout = shared.config.access.connect_timeout / 3;
+    let timeout = shared.config.server.access.connect_timeout / 3;
 
-    let lookups =
-        shared.config.members.iter().map(|member| within(env, timeout, others(shared, session, member)));
+    let lookups = shared
+        .config
+        .server
+        .endpoints
+        .iter()
+        .map(|member| within(env, timeout, others(shared, session, member)));
     let others: Vec<Target> = join_all(lookups).await.into_iter().flatten().flatten().collect();
 
     // Estimate the ensemble's size. A host name can have several addresses, or none while DNS is
     // down.
-    let members = (others.len() + 1).max(shared.config.members.len());
+    let members = (others.len() + 1).max(shared.config.server.endpoints.len());
 
     let mut stalled = 1;
     for other in others {
@@ -209,7 +213,8 @@ async fn is_overtaken(
         // The server does not have our request, or will never serve it.
         Load::Idle | Load::NoLeader | Load::Refused => true,
         Load::Busy(backlog) => {
-            let pace = lock(progress).record(backlog, session.replies(), shared.config.members.len());
+            let pace =
+                lock(progress).record(backlog, session.replies(), shared.config.server.endpoints.len());
             match pace {
                 Pace::Stalled => {
                     stalls.send_replace(Stall { zxid: backlog.zxid, replies });
@@ -234,7 +239,7 @@ async fn is_overtaken(
 /// Whether any address other than the session's reports a load that satisfies `is_wanted`.
 async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(Load) -> bool) -> bool {
     let mut lookups: FuturesUnordered<_> =
-        shared.config.members.iter().map(|member| others(shared, session, member)).collect();
+        shared.config.server.endpoints.iter().map(|member| others(shared, session, member)).collect();
 
     let mut loads = FuturesUnordered::new();
     loop {

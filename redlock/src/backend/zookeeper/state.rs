@@ -66,7 +66,7 @@ impl ZooKeeperState {
             .unwrap_or_else(|| QuarantineTimer::with_defaults(Ttl::new(config.longest_ttl).ok()));
         Self {
             dispatch: Dispatch::new(&address, &env),
-            tree: Tree::new(&config.folder, &config.prefix),
+            tree: Tree::new(&config.folder, &config.server.prefix),
             leases: Leases::default(),
             woken: WokenWaiters::default(),
             used: UsedNames::default(),
@@ -131,7 +131,7 @@ impl ZooKeeperState {
     }
 
     pub(super) fn acls(&self) -> Acls<'static> {
-        if self.config.access.login.is_set() { Acls::creator_all() } else { Acls::anyone_all() }
+        if self.config.server.access.login.is_set() { Acls::creator_all() } else { Acls::anyone_all() }
     }
 
     /// Refuses a TTL that the session cannot outlast.

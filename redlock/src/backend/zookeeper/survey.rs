@@ -61,7 +61,7 @@ pub(super) struct Survey<'a> {
 impl<'a> Survey<'a> {
     pub(super) async fn start(shared: &'a ZooKeeperState) -> Result<Self, Failure> {
         let credentials = connect::credentials(shared).await?;
-        let count = shared.config.members.len();
+        let count = shared.config.server.endpoints.len();
         let mut survey = Self {
             shared,
             opener: Arc::new(Opener::new(credentials)),
@@ -157,7 +157,8 @@ impl<'a> Survey<'a> {
             if !diagnosis.may_be_full || !is_starting || self.retry_until.is_some() {
                 return Err(diagnosis.failure);
             }
-            self.retry_until = Some(shared.env.now().saturating_add(shared.config.access.connect_timeout));
+            self.retry_until =
+                Some(shared.env.now().saturating_add(shared.config.server.access.connect_timeout));
         }
 
         self.errors.fill(None);
@@ -248,7 +249,7 @@ impl<'a> Survey<'a> {
             return ensemble != Ensemble::Silent;
         }
 
-        let configured = &self.shared.config.members;
+        let configured = &self.shared.config.server.endpoints;
         let host = &configured[member].host;
         self.candidates.iter().any(|candidate| candidate.identity.layout.accounts_for(host, configured))
     }
@@ -264,7 +265,7 @@ impl<'a> Survey<'a> {
         if let Agreement::Agreed { strays, .. } = &mut agreement {
             strays.retain(|&stray| matches!(self.replies[stray], Evidence::Store(_)));
         }
-        shared.strays.record(&shared.address, &WORDING, &shared.config.members, &agreement);
+        shared.strays.record(&shared.address, &WORDING, &shared.config.server.endpoints, &agreement);
         agreement
     }
 
@@ -289,7 +290,7 @@ impl<'a> Survey<'a> {
     }
 
     fn conflict(&self, first: usize, second: usize) -> Failure {
-        let members = &self.shared.config.members;
+        let members = &self.shared.config.server.endpoints;
         let conflict = WORDING.conflict(&members[first], &members[second]);
         let Some(failed) = [first, second].into_iter().find(|member| !self.replying().contains(member))
         else {

@@ -116,7 +116,7 @@ pub(super) async fn sweep_at_start(shared: &ZooKeeperState, session: &Session) -
         return Ok(());
     }
 
-    let max_delay = MAX_START_DELAY.min(shared.config.access.connect_timeout / 8);
+    let max_delay = MAX_START_DELAY.min(shared.config.server.access.connect_timeout / 8);
     let deadline = shared.env.now().saturating_add(max_delay);
     let parts = stored_names(shared, session, MAX_LISTED_AT_START).await?;
 

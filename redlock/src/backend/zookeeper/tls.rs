@@ -5,7 +5,8 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use zookeeper_client::{Error, TlsCa, TlsCerts, TlsIdentity, TlsOptions};
 
-use super::config::ZooKeeperConfigError;
+use super::config::MEMBERS;
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::crypto;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
@@ -17,10 +18,10 @@ use crate::node::NodeErrorKind;
 /// Checks that the TLS files are regular files, and that each member's host is a valid certificate
 /// name, which the client library assumes. Also installs the process's default crypto provider if
 /// there is none.
-pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKeeperConfigError> {
+pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), StoreConfigError> {
     if let Some(index) = members.iter().position(|member| ServerName::try_from(&*member.host).is_err()) {
-        let reason = "the host is not a valid name for a certificate";
-        return Err(ZooKeeperConfigError::Member { position: index + 1, reason });
+        let reason = "the host is not a valid name for a certificate".to_owned();
+        return Err(StoreConfigError::Address { number: index + 1, of: MEMBERS, reason });
     }
 
     // Reject pipes, which can be read only once. Each session reads the files again, so that
@@ -29,12 +30,11 @@ pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKee
         let Some(path) = path else { continue };
         if path.metadata().is_ok_and(|data| !data.is_file()) {
             let reason = "it is not a regular file".to_owned();
-            return Err(ZooKeeperConfigError::TlsFile { path: path.clone(), expected, reason });
+            return Err(StoreConfigError::TlsFile { path: path.clone(), expected, reason });
         }
     }
 
-    let provider =
-        crypto::provider().map_err(|error| ZooKeeperConfigError::Tls { reason: error.to_string() })?;
+    let provider = crypto::provider().map_err(|error| StoreConfigError::Tls { reason: error.to_string() })?;
     if CryptoProvider::get_default().is_none() {
         // Ignore the error if another thread has just installed a provider.
         drop(CryptoProvider::clone(&provider).install_default());

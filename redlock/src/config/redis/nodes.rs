@@ -22,7 +22,7 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
     let texts = entry.list()?;
 
     // A URL with a user of its own gets the table's password only if that comes from a file.
-    let password = match &common.access.login.password {
+    let password = match &common.server.access.login.password {
         Some(file @ Password::File(_)) => Some(file),
         _ => table.reader_password(),
     };
@@ -103,7 +103,7 @@ fn read_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> R
         Some("redis") | None => Ok(NodeConfig::Redis(Box::new(parse_redis(text, common, password)?))),
         Some(_) => {
             let node = NodeConfig::from_url_with(text, password).map_err(|error| error.to_string())?;
-            Ok(node.prefix(&common.prefix))
+            Ok(node.prefix(&common.server.prefix))
         }
     }
 }
@@ -118,7 +118,7 @@ fn parse_redis(text: &str, common: &RedisConfig, password: Option<&Password>) ->
     }
 
     let mut node = RedisConfig::from_url(text).map_err(|error| error.to_string())?;
-    let login = &mut node.access.login;
+    let login = &mut node.server.access.login;
     if login.username.is_some() && login.password.is_none() {
         login.password = password.cloned();
     }

@@ -105,8 +105,7 @@ fn types_of_stores_have_their_traits() {
         Value Clone Default: Reader;
         Value Clone PartialEq: Config, FileConfig, ZooKeeperConfig;
         Value Clone Eq: MemcachedConfig, RedisConfig;
-        Value Clone Eq Error: ConfigError, FileConfigError, InvalidDuration, MemcachedConfigError,
-            RedisConfigError, ZooKeeperConfigError;
+        Value Clone Eq Error: ConfigError, InvalidDuration, redlock::StoreConfigError;
         Value Copy Eq: ConfigErrorKind;
     }
 }
@@ -119,7 +118,6 @@ fn types_of_etcd_have_their_traits() {
     traits! {
         Debug Sync: EtcdNode;
         Value Clone Eq: EtcdConfig;
-        Value Clone Eq Error: EtcdConfigError;
     }
 }
 

@@ -44,7 +44,7 @@ impl NodeConfig {
     }
 }
 
-fn missing_tls(variable: &str, mut node: NodeConfig) -> Option<ConfigError> {
+fn missing_tls(variable: &str, node: NodeConfig) -> Option<ConfigError> {
     // Nothing crosses a network on the way to a directory or a socket.
     let (_, scheme) = node.schemes()?;
     if node.has_tls() {
@@ -96,7 +96,7 @@ fn has_addresses(nodes: &[NodeConfig], list: &str) -> bool {
     let is_listed = |server: &Endpoint| {
         items.iter().any(|item| Endpoint::parse(item, server.port).as_ref() == Ok(server))
     };
-    items.len() == servers.len() && servers.iter().all(is_listed)
+    items.len() == servers.len() && servers.into_iter().all(is_listed)
 }
 
 fn has_database(nodes: &[NodeConfig], number: u32) -> bool {

@@ -59,7 +59,7 @@ async fn grant_of_one_of_several_servers_names_no_incarnation() {
     assert!(other.grant(Vote::Acquire).await.incarnation.is_some());
 
     let sharded = Fixture::start(|mut config| {
-        config.servers.push(other.shard().server.clone());
+        config.server.endpoints.push(other.shard().server.clone());
         config
     })
     .await;
@@ -68,8 +68,8 @@ async fn grant_of_one_of_several_servers_names_no_incarnation() {
 }
 
 fn by_name(mut config: MemcachedConfig) -> MemcachedConfig {
-    config.servers[0].host = "cache.test".to_owned();
-    config.access.resolve_interval = Duration::from_millis(1);
+    config.server.endpoints[0].host = "cache.test".to_owned();
+    config.server.access.resolve_interval = Duration::from_millis(1);
     config
 }
 

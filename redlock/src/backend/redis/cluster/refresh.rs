@@ -21,7 +21,7 @@ use crate::node::clock::NodeClock;
 
 /// Runs until the node is dropped.
 pub(super) async fn run(state: Arc<ClusterState>) {
-    let seeds = state.config.topology.named_hosts().map(|seed| follow_seed(&state, seed));
+    let seeds = state.config.named_hosts().map(|seed| follow_seed(&state, seed));
     join(follow_slots(&state), join_all(seeds)).await;
 }
 

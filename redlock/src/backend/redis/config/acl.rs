@@ -33,7 +33,7 @@ const SENTINEL: &str = "+wait";
 
 /// Builds the minimal ACL rule, as space-separated arguments for `ACL SETUSER`.
 pub(crate) fn rule(config: &RedisConfig) -> String {
-    let lock_keys = main_keys(&config.prefix);
+    let lock_keys = main_keys(&config.server.prefix);
     let mut words = vec![format!("~{lock_keys}")];
 
     // A user who may access all keys needs no further patterns.
@@ -62,7 +62,7 @@ pub(crate) fn rule(config: &RedisConfig) -> String {
 /// the server's `ACL LOG`, which security monitoring may alert on. The default user usually has all
 /// permissions, and other users are assumed to have those in [`rule`].
 pub(crate) fn is_expected(permission: &str, config: &RedisConfig) -> bool {
-    let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
+    let is_default = config.server.access.login.username.as_deref().is_none_or(|user| user == "default");
     is_default || rule(config).split(' ').any(|word| word == permission)
 }
 

@@ -6,62 +6,69 @@ use std::path::Path;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::{RedisConfig, RedisConfigError, TlsFiles};
-use crate::backend::common::access::Access;
-use crate::backend::common::endpoint::{Endpoint, MISSING_HOST};
-use crate::backend::common::login::{Login, Password};
+use super::{REDIS, RedisConfig, TlsFiles};
+use crate::backend::common::config_error::StoreConfigError;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::typos;
 use crate::backend::common::url::{self, ServerUrl};
 
 /// Parses a Redis URL. Errors never quote the input, because any misplaced part of it may be a
 /// password.
-pub(crate) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
-    let url = ServerUrl::parse(text).map_err(|error| malformed(&error.to_string()))?;
+pub(crate) fn parse(text: &str) -> Result<RedisConfig, StoreConfigError> {
+    let url = ServerUrl::parse(text).map_err(|error| REDIS.bad_url(error.to_string()))?;
     let tls = match url.scheme.as_str() {
         "redis" | "valkey" => None,
         "rediss" | "valkeys" => Some(TlsFiles::platform()),
         "unix" | "redis+unix" | "redis+socket" => return socket(text, &url),
-        _ => return Err(RedisConfigError::Scheme),
+        _ => {
+            let problem = "its scheme is not redis:// or rediss://. For etcd, write etcd://A,B,C in place of http://, or \
+                           etcds:// in place of https://. The other stores have zookeeper://, memcached:// and file://";
+            return Err(StoreConfigError::setting("nodes", problem));
+        }
     };
 
-    let endpoint = match Endpoint::parse(url.endpoints, RedisConfig::DEFAULT_PORT) {
-        Ok(endpoint) => endpoint,
-        Err(MISSING_HOST) => return Err(RedisConfigError::MissingHost),
-        Err(reason) => return Err(malformed(reason)),
-    };
+    let endpoint = Endpoint::parse(url.endpoints, RedisConfig::DEFAULT_PORT).map_err(RedisConfig::bad_url)?;
     if let Some(part) = url.trailing {
-        return Err(RedisConfigError::Trailing { part });
+        let problem = format!(
+            "a Redis URL takes no {part}; remove it. Write rediss:// for TLS, and /2 for database 2. Certificates \
+             are always verified: name a private authority or a self-signed certificate in caFile (REDLOCK_CA_FILE)"
+        );
+        return Err(StoreConfigError::setting("nodes", problem));
     }
 
-    let db = database(url.path)?;
-    let access = Access { login: login(&url)?, tls, ..Access::default() };
-    Ok(RedisConfig { db, access, port: endpoint.port, ..RedisConfig::new(endpoint.host) })
+    let mut config =
+        RedisConfig { db: database(url.path)?, ..RedisConfig::new(endpoint.host).port(endpoint.port) };
+    config.server.access.login = REDIS.login_in(&url)?;
+    config.server.access.tls = tls;
+    Ok(config)
 }
 
-fn malformed(reason: &str) -> RedisConfigError {
-    RedisConfigError::Malformed { reason: reason.to_owned() }
+pub(super) fn bad_socket() -> StoreConfigError {
+    let problem = "expected a Unix socket as unix://[user[:password]@]/absolute/path[?db=N], without TLS";
+    StoreConfigError::setting("nodes", problem)
 }
 
 /// Parses `unix://[user[:password]@]/path[?db=N]`.
-fn socket(text: &str, url: &ServerUrl<'_>) -> Result<RedisConfig, RedisConfigError> {
+fn socket(text: &str, url: &ServerUrl<'_>) -> Result<RedisConfig, StoreConfigError> {
     // An `@` in the path suggests a password that contains a slash. Reject it, so that the password
     // does not end up in the node's address.
     let is_path = url.endpoints.is_empty() && url.path.len() > 1 && !url.path.contains('@');
     if !is_path {
-        return Err(RedisConfigError::UnixSocket);
+        return Err(bad_socket());
     }
 
-    let path = url::decode(url.path).ok_or(RedisConfigError::UnixSocket)?;
-    let access = Access { login: login(url)?, ..Access::default() };
-    Ok(RedisConfig { db: socket_database(text)?, access, ..RedisConfig::unix(path) })
+    let path = url::decode(url.path).ok_or_else(bad_socket)?;
+    let mut config = RedisConfig { db: socket_database(text)?, ..RedisConfig::unix(path) };
+    config.server.access.login = REDIS.login_in(url)?;
+    Ok(config)
 }
 
 /// Parses `?db=N`, the only option that a socket's URL may have.
-fn socket_database(text: &str) -> Result<Option<u32>, RedisConfigError> {
+fn socket_database(text: &str) -> Result<Option<u32>, StoreConfigError> {
     let Some(start) = text.find(['?', '#']) else { return Ok(None) };
 
-    let number = text[start..].trim_end().strip_prefix("?db=").ok_or(RedisConfigError::UnixSocket)?;
-    number.parse().map(Some).map_err(|_| RedisConfigError::UnixSocket)
+    let number = text[start..].trim_end().strip_prefix("?db=").ok_or_else(bad_socket)?;
+    number.parse().map(Some).map_err(|_| bad_socket())
 }
 
 /// The URL of a Unix socket.
@@ -70,24 +77,9 @@ pub(crate) fn of_socket(path: &Path) -> String {
     format!("unix://{}", utf8_percent_encode(&path.to_string_lossy(), RESERVED))
 }
 
-fn login(url: &ServerUrl<'_>) -> Result<Login, RedisConfigError> {
-    let (user, password) = url.login.unzip();
-    let username = decode_login_part(user, "user")?;
-    let password = decode_login_part(password.flatten(), "password")?;
-    Ok(Login { username, password: password.map(Password::Text) })
-}
-
-/// An empty user or password counts as none.
-fn decode_login_part(text: Option<&str>, part: &'static str) -> Result<Option<String>, RedisConfigError> {
-    match text {
-        None | Some("") => Ok(None),
-        Some(text) => url::decode(text).map(Some).ok_or(RedisConfigError::Encoding { part }),
-    }
-}
-
 impl RedisConfig {
     /// Parses an item of a list of nodes: a URL, or an address without a scheme.
-    pub(crate) fn from_url_or_address(text: &str) -> Result<Self, RedisConfigError> {
+    pub(crate) fn from_url_or_address(text: &str) -> Result<Self, StoreConfigError> {
         let reason = match Endpoint::parse(text, Self::DEFAULT_PORT) {
             Ok(endpoint) => return Ok(Self::new(endpoint.host).port(endpoint.port)),
             Err(_) if text.contains("://") => return Self::from_url(text),
@@ -95,9 +87,7 @@ impl RedisConfig {
             Err(reason) => reason,
         };
         Self::refuse_foreign_format(text)?;
-        Err(RedisConfigError::Malformed {
-            reason: typos::mistake_in_url(text).unwrap_or_else(|| reason.to_owned()),
-        })
+        Err(Self::bad_url(typos::mistake_in_url(text).unwrap_or_else(|| reason.to_owned())))
     }
 
     /// Parses `host`, `host:port` or `[IPv6]:port`. `None` for anything else.
@@ -108,13 +98,18 @@ impl RedisConfig {
     }
 }
 
-fn database(path: &str) -> Result<Option<u32>, RedisConfigError> {
+fn database(path: &str) -> Result<Option<u32>, StoreConfigError> {
+    let refused = || {
+        let problem = "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2";
+        StoreConfigError::setting("db", problem)
+    };
+
     match path.strip_prefix('/').unwrap_or(path) {
         "" => Ok(None),
         digits if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-            digits.parse().map(Some).map_err(|_| RedisConfigError::Database)
+            digits.parse().map(Some).map_err(|_| refused())
         }
-        _ => Err(RedisConfigError::Database),
+        _ => Err(refused()),
     }
 }
 
@@ -122,7 +117,7 @@ fn database(path: &str) -> Result<Option<u32>, RedisConfigError> {
 mod tests {
     use super::*;
 
-    fn bad(url: &str) -> RedisConfigError {
+    fn bad(url: &str) -> StoreConfigError {
         parse(url).unwrap_err()
     }
 
@@ -141,7 +136,7 @@ mod tests {
     #[test]
     fn ipv6_host_has_brackets_only_before_a_port() {
         let config = parse("redis://[::1]:7000/1").unwrap();
-        assert_eq!(config.host, "::1");
+        assert_eq!(config.endpoint().host, "::1");
         assert_eq!(config.address(), "[::1]:7000/1");
         assert_eq!(parse("redis://127.0.0.1").unwrap().address(), "127.0.0.1:6379");
     }
@@ -175,29 +170,29 @@ mod tests {
     fn user_and_password_are_percent_decoded() {
         let config = parse("redis://a%40b:%2F%3A%23%C3%A9@h").unwrap();
         assert_eq!(config, RedisConfig::new("h").username("a@b").password("/:#é"));
-        assert_eq!(bad("redis://u:%ff@h"), RedisConfigError::Encoding { part: "password" });
+        assert!(bad("redis://u:%ff@h").to_string().contains("the password is not"));
     }
 
     #[test]
     fn each_mistake_has_an_error_of_its_own() {
         for (url, error) in [
-            ("http://h", RedisConfigError::Scheme),
-            ("unix://tmp/redis.sock", RedisConfigError::UnixSocket),
-            ("unix:///tmp/redis.sock?password=x", RedisConfigError::UnixSocket),
-            ("redis:///tmp/redis.sock", RedisConfigError::MissingHost),
-            ("redis://:6379", RedisConfigError::MissingHost),
-            ("redis:h", RedisConfigError::MissingHost),
-            ("redis://u:p@", RedisConfigError::MissingHost),
-            ("redis://::1", RedisConfigError::MissingHost),
-            ("redis://h/x", RedisConfigError::Database),
-            ("redis://h/-1", RedisConfigError::Database),
-            ("redis://h/+1", RedisConfigError::Database),
-            ("redis://h/1/2", RedisConfigError::Database),
-            ("redis://h/4294967296", RedisConfigError::Database),
-            ("redis://h?db=1", RedisConfigError::Trailing { part: "query (?)" }),
-            ("redis://h/1#x", RedisConfigError::Trailing { part: "fragment (#)" }),
+            ("http://h", "its scheme is not"),
+            ("unix://tmp/redis.sock", "expected a Unix socket"),
+            ("unix:///tmp/redis.sock?password=x", "expected a Unix socket"),
+            ("redis:///tmp/redis.sock", "the host is missing"),
+            ("redis://:6379", "the host is missing"),
+            ("redis:h", "the host is missing"),
+            ("redis://u:p@", "the host is missing"),
+            ("redis://::1", "the host is missing"),
+            ("redis://h/x", "the number of a database"),
+            ("redis://h/-1", "the number of a database"),
+            ("redis://h/+1", "the number of a database"),
+            ("redis://h/1/2", "the number of a database"),
+            ("redis://h/4294967296", "the number of a database"),
+            ("redis://h?db=1", "query (?)"),
+            ("redis://h/1#x", "fragment (#)"),
         ] {
-            assert_eq!(bad(url), error, "{url}");
+            assert!(bad(url).to_string().contains(error), "{url}");
         }
 
         for url in [
@@ -217,7 +212,7 @@ mod tests {
             "redis://a%1bb",
             "redis://\u{e9}",
         ] {
-            assert!(matches!(bad(url), RedisConfigError::Malformed { .. }), "{url}: {:?}", bad(url));
+            assert!(matches!(bad(url), StoreConfigError::Url { .. }), "{url}: {:?}", bad(url));
         }
     }
 

@@ -95,8 +95,8 @@ async fn scan(
 ) -> Result<(Vec<LockName>, Option<Value>), Failure> {
     let pattern = match listed {
         Listed::Periods(_) => format!("{}*", keys::PERIOD),
-        Listed::Locks if config.prefix.is_empty() => acl::auxiliary_keys(),
-        Listed::Locks => acl::main_keys(&config.prefix),
+        Listed::Locks if config.server.prefix.is_empty() => acl::auxiliary_keys(),
+        Listed::Locks => acl::main_keys(&config.server.prefix),
     };
     let arguments = vec![
         cursor,
@@ -112,7 +112,7 @@ async fn scan(
         connection.command("SCAN", arguments).await.map_err(|failure| with_scan_hint(failure, listed))?;
     let (next, keys) = parse_scan(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
 
-    let names = keys.filter_map(|key| name_of(key, &config.prefix, listed)).collect();
+    let names = keys.filter_map(|key| name_of(key, &config.server.prefix, listed)).collect();
     let next = if next == b"0" { None } else { Some(Value::from(next)) };
     Ok((names, next))
 }

@@ -163,10 +163,12 @@ async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Fail
 /// port. This is the case if the node uses Redis's default port, and the likely scheme belongs to
 /// another kind of store.
 fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
-    if config.port != RedisConfig::DEFAULT_PORT || config.access.likely_scheme == Some("rediss") {
+    if config.endpoint().port != RedisConfig::DEFAULT_PORT
+        || config.server.access.likely_scheme == Some("rediss")
+    {
         return failure;
     }
-    config.access.advise_scheme(failure)
+    config.server.access.advise_scheme(failure)
 }
 
 fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: &Connection) -> Failure {
@@ -178,7 +180,7 @@ fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: 
 
     // If the server never replied, the URL may have the wrong scheme.
     if connection.replies() == 0 {
-        return config.access.advise_scheme(failure);
+        return config.server.access.advise_scheme(failure);
     }
     failure
 }
@@ -336,7 +338,7 @@ async fn until_unusable(
     let ping_anew = || boxed(reacts_anew(&state.dialer, config));
     let silent = until_silent(
         &*state.env,
-        &state.config.access,
+        &state.config.server.access,
         &state.ttls,
         || connection.has_pending(),
         || connection.replies(),

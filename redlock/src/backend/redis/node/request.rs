@@ -198,7 +198,7 @@ impl RedisNode {
         };
         let request = Request {
             hashes: &session.hashes,
-            prefix: &self.state.config.prefix,
+            prefix: &self.state.config.server.prefix,
             name,
             operation: &operation,
         };
@@ -340,7 +340,7 @@ impl RedisNode {
     }
 
     pub(crate) fn key(&self, name: &LockName) -> Vec<u8> {
-        keys::main(&self.state.config.prefix, name)
+        keys::main(&self.state.config.server.prefix, name)
     }
 
     /// Builds the terms of a vote, with the deadline converted to the server's clock.

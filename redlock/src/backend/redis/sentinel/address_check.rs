@@ -13,7 +13,6 @@ use super::{claims, query_one};
 use crate::backend::common::addresses;
 use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::env::lock;
 use crate::node::{Code, Diagnosis, Finding};
@@ -53,7 +52,8 @@ pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
 }
 
 async fn compare_sentinels(state: &NodeState) -> Vec<Finding> {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
+    let Some(master_name) = state.config.master_name() else { return Vec::new() };
+    let sentinels = state.config.sentinels();
 
     let warnings = &Mutex::default();
     let mut findings = addresses::compare_all(&state.dialer, &WORDING, sentinels, |sentinel, address| {

@@ -100,7 +100,7 @@ impl NeededProof {
     fn of(state: &NodeState, session: &Session, ttl: Duration, timeout: Duration) -> Option<Self> {
         let max_ttl = session.marker.marker()?.node_set.max_ttl;
         let timeout =
-            if timeout.is_zero() { state.config.access.reply_timeout(MIN_TIMEOUT) } else { timeout };
+            if timeout.is_zero() { state.config.server.access.reply_timeout(MIN_TIMEOUT) } else { timeout };
         let now = state.env.now();
         let as_of = proof_needed(now, ttl, max_ttl, state.config.is_max_ttl_stated);
         Some(Self { as_of, give_up_at: now.saturating_add(timeout / 8 * 7) })
@@ -310,7 +310,7 @@ async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Durati
     let checks = &state.failover.checks;
     loop {
         if let Some(requested) = checks.start() {
-            return requested.max(state.config.access.reply_timeout(MIN_TIMEOUT));
+            return requested.max(state.config.server.access.reply_timeout(MIN_TIMEOUT));
         }
 
         let Some(since) = waiting_since else {
@@ -431,7 +431,7 @@ fn conclude(
 
 /// How long to wait for a reply from a replica that has left its master.
 fn replica_timeout(state: &NodeState, write: Write) -> Duration {
-    let node_timeout = state.config.access.reply_timeout(Duration::ZERO);
+    let node_timeout = state.config.server.access.reply_timeout(Duration::ZERO);
     if write != Write::Release {
         return node_timeout;
     }

@@ -16,7 +16,6 @@ use super::{Replies, WaitFor, count_processes, identity, query_all, succession};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
-use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
@@ -32,7 +31,8 @@ const ALLOW_ACCESS: &str = "if it is running, let every client connect and log i
     until then, a planned failover may give a lock a second holder";
 
 pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<Finding> {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
+    let Some(master_name) = state.config.master_name() else { return Vec::new() };
+    let sentinels = state.config.sentinels();
 
     // With the restart guard, the client stops an isolated master by itself. But that needs the
     // number of sentinels, because a single address may lead to whichever is on the same side.

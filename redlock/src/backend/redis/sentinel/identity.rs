@@ -14,7 +14,6 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::has_replicated;
-use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Instant;
 use crate::node::{Code, Finding, NodeErrorKind, is_this_machine};
@@ -159,7 +158,7 @@ impl MasterIdentity {
 
 /// Fails if the server of a new session is not the master that the sentinels monitor.
 pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Result<(), Failure> {
-    let Topology::Sentinel { sentinels, .. } = &state.config.topology else { return Ok(()) };
+    let sentinels @ [_, ..] = state.config.sentinels() else { return Ok(()) };
 
     let has_other_id = state.failover.master().identity.other_id(session).is_some();
     let was_never_replica =
@@ -240,10 +239,11 @@ async fn has_never_replicated(state: &NodeState, session: &Session) -> bool {
 /// Asks every sentinel, and records the verdict. If none names this address now, the earlier
 /// descriptions decide.
 async fn hear_all(state: &NodeState, session: &Session, hearing: Hearing) -> Recognition {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
+    let Some(master_name) = state.config.master_name() else {
         return Recognition::Unconfirmed;
     };
-    let limit = (hearing == Hearing::Brief).then(|| state.config.access.reply_timeout(MIN_HEARING));
+    let sentinels = state.config.sentinels();
+    let limit = (hearing == Hearing::Brief).then(|| state.config.server.access.reply_timeout(MIN_HEARING));
     let replies = query_all(state, master_name, sentinels, true, WaitFor::Listed(limit)).await;
 
     // A brief hearing can miss slow sentinels that have replied before.

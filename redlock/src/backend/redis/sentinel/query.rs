@@ -82,7 +82,7 @@ impl<'a> Query<'a> {
     }
 
     fn listed(&self) -> &[Endpoint] {
-        self.state.config.topology.sentinels()
+        self.state.config.sentinels()
     }
 
     fn is_listed(&self) -> bool {

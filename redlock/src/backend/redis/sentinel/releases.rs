@@ -264,7 +264,7 @@ fn repeat<'a>(
 async fn send(state: &NodeState, connection: &Connection, hashes: &Hashes, write: &Write) -> bool {
     match write {
         Write::Release { name, operation } => {
-            let key = keys::main(&state.config.prefix, name);
+            let key = keys::main(&state.config.server.prefix, name);
             send_release(connection, operation.alone(hashes.of(operation.script()), &key, &[])).await
         }
         Write::Period(call) => {

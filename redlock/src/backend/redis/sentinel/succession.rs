@@ -110,7 +110,7 @@ const RESET_ADVICE: &str = "If some are gone, and you have checked that neither 
 pub(super) fn how_to_reach_sentinels(state: &NodeState) -> String {
     let succession = state.failover.succession();
     let size = succession.evidence.sentinels();
-    if succession.roster.count(state.config.topology.sentinels()) >= size {
+    if succession.roster.count(state.config.sentinels()) >= size {
         return format!("bring the sentinels back, or remove those that are gone from addrs. {RESET_ADVICE}");
     }
 

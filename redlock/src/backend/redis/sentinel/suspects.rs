@@ -15,7 +15,6 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::codec::server_info::{field, has_replicated};
-use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
@@ -76,7 +75,8 @@ pub(super) fn query_sentinels<'a>(
     suspects: &'a [Endpoint],
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
-        let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return };
+        let Some(master_name) = state.config.master_name() else { return };
+        let sentinels = state.config.sentinels();
         let sentinels = with_other_sentinels(state, sentinels);
 
         let round_at = state.env.now();
@@ -209,7 +209,7 @@ pub(super) fn is_successor(info: &str, replication_id: &str) -> bool {
 /// The timeout for collecting evidence. It is shorter than the timeout of any connection step, so
 /// that silence is not mistaken for a failed login.
 pub(super) fn evidence_timeout(state: &NodeState) -> Duration {
-    query_timeout(state).min(state.config.access.connect_timeout / 2)
+    query_timeout(state).min(state.config.server.access.connect_timeout / 2)
 }
 
 /// Runs `work` with the evidence timeout. The timeout is split into slices, so that a pause of this

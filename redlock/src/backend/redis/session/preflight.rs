@@ -261,10 +261,10 @@ fn round_trips(clocks: &[ClockReading]) -> Vec<Duration> {
 pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Examination, Failure> {
     let (clocks, readings) = complete_preview(state, session).await?;
     let client = Client {
-        user: state.config.access.login.username.as_deref().unwrap_or("default"),
-        host: &session.config.host,
+        user: state.config.server.access.login.username.as_deref().unwrap_or("default"),
+        host: &session.config.server.endpoints[0].host,
         has_tls: state.config.has_tls(),
-        has_password: state.config.access.login.password.is_some(),
+        has_password: state.config.server.access.login.password.is_some(),
         has_guard: state.config.restart_guard,
         trusts_aof: state.config.trust_aof || state.config.expects_config_get,
         relies_on_read_only: relies_on_read_only(&state.config, &session.server),
@@ -281,7 +281,7 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
     examination.aof = Some(aof::setup(&readings, client.user));
     examination.processes.extend(session.server.process());
     examination.expiring = state.dialer.expiring_certificates();
-    examination.host = Some(session.config.host.clone());
+    examination.host = Some(session.config.endpoint().host);
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = clocks.iter().copied().min_by_key(ClockReading::error);
     examination.round_trips = round_trips(&clocks);
@@ -395,8 +395,12 @@ async fn examine_default_user(
 }
 
 fn default_user_affects_access(state: &NodeState, config: &RedisConfig) -> bool {
-    let login = &state.config.access.login;
-    judge::must_examine_default_user(&config.host, login.username.as_deref(), login.password.is_some())
+    let login = &state.config.server.access.login;
+    judge::must_examine_default_user(
+        &config.endpoint().host,
+        login.username.as_deref(),
+        login.password.is_some(),
+    )
 }
 
 struct DefaultUser {

@@ -154,7 +154,7 @@ async fn idle_client_lists_the_replicas_and_notices_a_dissenting_sentinel() {
     lock(&env.lookups).push(vec![socket_address(&named.address)]);
     let mut config =
         RedisConfig::sentinel("main", ["sentinel.test", &dissenting.address.to_string()]).unwrap();
-    config.access.resolve_interval = Duration::from_millis(1);
+    config.server.access.resolve_interval = Duration::from_millis(1);
 
     let node = start_node(config, env);
     eventually(|| master.received("replication").len() > 10).await;

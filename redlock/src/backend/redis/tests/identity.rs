@@ -46,7 +46,7 @@ async fn tie_does_not_wait_for_a_hung_sentinel() {
     hung.state().is_stalled = true;
 
     let mut config = behind([&stale, &healthy, &hung]);
-    config.access.node_timeout = Some(Duration::ZERO);
+    config.server.access.node_timeout = Some(Duration::ZERO);
     assert!(is_admitted(config).await);
 }
 

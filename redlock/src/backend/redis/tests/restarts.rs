@@ -216,8 +216,8 @@ async fn name_is_followed_unless_both_ids_prove_the_same_server() {
         new.set(&[of_new]);
 
         let mut config = old.config().restart_guard(false);
-        config.host = "redis.test".to_owned();
-        config.access.resolve_interval = Duration::from_millis(1);
+        config.server.endpoints[0].host = "redis.test".to_owned();
+        config.server.access.resolve_interval = Duration::from_millis(1);
         let env = ManualEnv::new();
         *lock(&env.lookups) = vec![vec![socket_address(&old.address)], vec![socket_address(&new.address)]];
 

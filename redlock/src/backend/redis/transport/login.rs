@@ -27,7 +27,7 @@ pub(crate) fn credentials<'a>(
     config: &'a RedisConfig,
 ) -> BoxFuture<'a, Result<Option<Credentials>, Failure>> {
     Box::pin(async move {
-        let mut login = config.access.login.clone();
+        let mut login = config.server.access.login.clone();
         // Redis allows no white space in the name of a user.
         login.username = login.username.map(|name| name.trim_ascii().to_owned());
         dialer.credentials(&login, &config.server_address()).await

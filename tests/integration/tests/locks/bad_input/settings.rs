@@ -191,7 +191,7 @@ fn invalid_address_is_refused_without_its_password() {
         "redis://u:s3%zzcret@127.0.0.1#x",
     ] {
         let error = refused(urls([url]));
-        assert!(matches!(error, BuildError::Redis(_)), "{url}: {error:?}");
+        assert!(matches!(error, BuildError::Store(_)), "{url}: {error:?}");
         for text in [error.to_string(), format!("{error:?}")] {
             assert!(!text.contains("cret"), "{text}");
         }

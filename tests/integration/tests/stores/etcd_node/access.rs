@@ -1,7 +1,7 @@
 //! Users, certificates, and the errors for denied access.
 
-use redlock::backend::etcd::{EtcdConfigError, TlsFiles};
 use redlock::node::{NodeError, NodeErrorKind};
+use redlock::{StoreConfigError, TlsFiles};
 use redlock_testkit::asking::raise;
 use redlock_testkit::support::Certificates;
 
@@ -69,13 +69,13 @@ fn with_tls_both_sides_must_trust_each_other() {
         EtcdNode::start(config.clone().tls(tls), real_env().unwrap(), Protections::default()).unwrap_err()
     };
     let missing = refused(TlsFiles::platform().ca(files.path("none.crt")));
-    assert!(matches!(missing, EtcdConfigError::TlsFile { .. }), "{missing}");
+    assert!(matches!(missing, StoreConfigError::TlsFile { .. }), "{missing}");
     let swapped = refused(trusting.clone().cert(files.path("client.key")).key(files.path("client.crt")));
-    assert!(matches!(swapped, EtcdConfigError::TlsFile { .. }), "{swapped}");
+    assert!(matches!(swapped, StoreConfigError::TlsFile { .. }), "{swapped}");
     let mut half = mutual;
     half.key = None;
     let half = refused(half);
-    assert!(matches!(half, EtcdConfigError::TlsIncomplete { .. }), "{half}");
+    assert!(matches!(half, StoreConfigError::TlsIncomplete { .. }), "{half}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use redlock::backend::memcached::MemcachedConfigError;
+use redlock::StoreConfigError;
 use redlock::node::NodeErrorKind;
 use redlock_testkit::support::Certificates;
 
@@ -59,11 +59,11 @@ fn unusable_file_is_named_with_its_expected_content() {
     ] {
         let error = refused(tls);
         assert!(
-            matches!(&error, MemcachedConfigError::TlsFile { path, .. } if *path == files.path(file)),
+            matches!(&error, StoreConfigError::TlsFile { path, .. } if *path == files.path(file)),
             "{error}"
         );
     }
 
     let mismatched = refused(files.mutual().key(files.path("server.key")));
-    assert!(matches!(mismatched, MemcachedConfigError::Tls { .. }), "{mismatched}");
+    assert!(matches!(mismatched, StoreConfigError::Tls { .. }), "{mismatched}");
 }

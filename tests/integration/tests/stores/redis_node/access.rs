@@ -1,6 +1,6 @@
 //! The identity of a server, and the location of its keys.
 
-use redlock::backend::redis::RedisConfigError;
+use redlock::StoreConfigError;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -42,9 +42,12 @@ fn keys_use_the_configured_database_and_prefix() {
 #[test]
 fn a_configuration_that_cannot_work_is_refused_before_anything_is_started() {
     let start = |config| RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap_err();
-    assert_eq!(start(RedisConfig::new("")), RedisConfigError::MissingHost);
+    assert!(matches!(start(RedisConfig::new("")), StoreConfigError::Setting { key: "nodes", .. }));
     let long = "p".repeat(RedisConfig::MAX_PREFIX + 1);
-    assert_eq!(start(RedisConfig::new("h").prefix(long)), RedisConfigError::PrefixTooLong { len: 65 });
+    assert!(matches!(
+        start(RedisConfig::new("h").prefix(long)),
+        StoreConfigError::Setting { key: "prefix", .. }
+    ));
     let zero = RedisConfig::new("h").connect_timeout(millis(0));
-    assert_eq!(start(zero), RedisConfigError::ZeroConnectTimeout);
+    assert!(matches!(start(zero), StoreConfigError::Setting { key: "connectTimeout", .. }));
 }

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use redlock::backend::redis::{RedisConfigError, TlsFiles};
 use redlock::node::NodeErrorKind;
+use redlock::{StoreConfigError, TlsFiles};
 use redlock_testkit::support::Certificates;
 
 use super::*;
@@ -77,15 +77,21 @@ fn unusable_file_is_named_with_its_expected_content() {
         (files.mutual().key(files.path("client.crt")), "client.crt"),
     ] {
         let error = refused(tls);
-        let is_named = matches!(&error, RedisConfigError::TlsFile { path, .. } if *path == files.path(file));
+        let is_named = matches!(&error, StoreConfigError::TlsFile { path, .. } if *path == files.path(file));
         assert!(is_named && error.to_string().contains("in PEM form"), "{error}");
     }
 
     let mismatched = refused(files.mutual().key(files.path("server.key")));
-    assert!(matches!(mismatched, RedisConfigError::Tls { .. }), "{mismatched}");
+    assert!(matches!(mismatched, StoreConfigError::Tls { .. }), "{mismatched}");
 
     let cert = files.trusting().cert(files.path("client.crt"));
-    assert_eq!(refused(cert), RedisConfigError::TlsIncomplete { given: "certificate", missing: "key" });
+    assert!(matches!(
+        refused(cert),
+        StoreConfigError::TlsIncomplete { given: "certificate", missing: "key", .. }
+    ));
     let key = files.trusting().key(files.path("client.key"));
-    assert_eq!(refused(key), RedisConfigError::TlsIncomplete { given: "key", missing: "certificate" });
+    assert!(matches!(
+        refused(key),
+        StoreConfigError::TlsIncomplete { given: "key", missing: "certificate", .. }
+    ));
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use redlock::BuildError;
-use redlock::backend::redis::RedisConfigError;
+use redlock::StoreConfigError;
 use redlock::config::Config;
 use redlock::testing::servers::RedisFleet;
 
@@ -106,8 +106,8 @@ fn one_cluster_has_one_vote_whichever_of_its_members_are_named() {
 fn mismatched_topology_is_refused() {
     let cluster = RedisConfig::cluster(["a:1", "b:1"]).unwrap();
     let error = RedisNode::start(cluster, real_env().unwrap(), Protections::default()).unwrap_err();
-    assert!(matches!(error, RedisConfigError::Topology { .. }), "{error}");
+    assert!(matches!(error, StoreConfigError::Setting { key: "cluster", .. }), "{error}");
     let one = RedisConfig::new("a");
     let error = RedisClusterNode::start(one, real_env().unwrap(), Protections::default()).unwrap_err();
-    assert!(matches!(error, RedisConfigError::Topology { .. }), "{error}");
+    assert!(matches!(error, StoreConfigError::Setting { key: "cluster", .. }), "{error}");
 }

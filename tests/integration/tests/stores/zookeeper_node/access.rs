@@ -1,6 +1,6 @@
 //! Digest authentication, TLS, and the errors for denied access.
 
-use redlock::backend::zookeeper::ZooKeeperConfigError;
+use redlock::StoreConfigError;
 use redlock::node::NodeErrorKind;
 use redlock::testing::servers::{RedisServer, free_port};
 use redlock_testkit::support::{Certificates, patient};
@@ -97,14 +97,11 @@ fn tls_files_are_checked_before_anything_connects() {
         ZooKeeperNode::start(config, real_env().unwrap(), Protections::default()).unwrap_err()
     };
     let config = || ZooKeeperConfig::from_url("zookeepers://127.0.0.1").unwrap();
-    assert_eq!(started(config()), ZooKeeperConfigError::TlsWithoutCa);
+    assert!(matches!(started(config()), StoreConfigError::Setting { key: "caFile", .. }));
     let odd = ZooKeeperConfig::new(["a..b"]).unwrap().ca_file(files.path("ca.crt"));
-    assert!(matches!(started(odd), ZooKeeperConfigError::Member { position: 1, .. }));
-    assert!(matches!(started(config().ca_file("/nowhere")), ZooKeeperConfigError::TlsFile { .. }));
-    assert!(matches!(
-        started(config().ca_file(files.path("client.key"))),
-        ZooKeeperConfigError::TlsFile { .. }
-    ));
+    assert!(matches!(started(odd), StoreConfigError::Address { number: 1, .. }));
+    assert!(matches!(started(config().ca_file("/nowhere")), StoreConfigError::TlsFile { .. }));
+    assert!(matches!(started(config().ca_file(files.path("client.key"))), StoreConfigError::TlsFile { .. }));
     let no_key = config().ca_file(files.path("ca.crt"));
     let error = started(no_key.client_certificate(files.path("client.crt"), files.path("ca.crt")));
     assert!(error.to_string().contains("no valid private key"), "{error}");

@@ -4,9 +4,10 @@
 
 use std::fmt;
 
+use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::url::ServerUrl;
-use crate::backend::redis::config::{RedisConfig, RedisConfigError};
+use crate::backend::redis::config::RedisConfig;
 
 /// The default port of a connection string with `ssl=true`.
 const AZURE_TLS_PORT: u16 = 6380;
@@ -18,47 +19,52 @@ const OTHER_TOPOLOGIES: &str = "as separate nodes if the servers are independent
 
 impl RedisConfig {
     /// Fails if the text names sentinels or several servers in the notation of another client.
-    pub(crate) fn refuse_foreign_topology(text: &str) -> Result<(), RedisConfigError> {
+    pub(crate) fn refuse_foreign_topology(text: &str) -> Result<(), StoreConfigError> {
         if names_sentinels(text) {
             let url = "addrs = [\"HOST:26379\", ...] and masterName = \"NAME\" in [lock.redis] of a configuration \
                        file, or call RedisConfig::sentinel";
             let format = "a notation for Redis Sentinel";
-            return Err(RedisConfigError::ForeignFormat { format, url: url.to_owned() });
+            return Err(foreign_format(format, url));
         }
 
         if options(text).iter().any(|option| option.starts_with("host[")) {
             let url = format!("one URL for each host, {OTHER_TOPOLOGIES}");
-            return Err(RedisConfigError::ForeignFormat { format: "Symfony's list of hosts", url });
+            return Err(foreign_format("Symfony's list of hosts", &url));
         }
 
         let urls: Vec<String> = connection_string(text).iter().map(Suggestion::to_string).collect();
         if urls.len() > 1 {
             let url = format!("{} {OTHER_TOPOLOGIES}", urls.join(","));
             let format = "a .NET connection string with several servers";
-            return Err(RedisConfigError::ForeignFormat { format, url });
+            return Err(foreign_format(format, &url));
         }
         Ok(())
     }
 
     /// Fails if the text is a `redis-cli` command, a connection string or a notation for Sentinel.
     /// The error never includes the password.
-    pub(crate) fn refuse_foreign_format(text: &str) -> Result<(), RedisConfigError> {
+    pub(crate) fn refuse_foreign_format(text: &str) -> Result<(), StoreConfigError> {
         Self::refuse_foreign_topology(text)?;
 
         if let Some(url) = command_line(text) {
-            return Err(RedisConfigError::ForeignFormat {
-                format: "a redis-cli command",
-                url: url.to_string(),
-            });
+            return Err(foreign_format("a redis-cli command", &url.to_string()));
         }
         if let Some(url) = connection_string(text).first() {
-            return Err(RedisConfigError::ForeignFormat {
-                format: "an Azure or .NET connection string",
-                url: url.to_string(),
-            });
+            return Err(foreign_format("an Azure or .NET connection string", &url.to_string()));
         }
         Ok(())
     }
+}
+
+/// `url` is the equivalent of the text, with `PASSWORD` in place of the password.
+fn foreign_format(format: &str, url: &str) -> StoreConfigError {
+    // The command refuses a password in `--nodes`.
+    let hint = if url.contains("PASSWORD@") {
+        " (in --nodes, leave the password out, and pass --password-file)"
+    } else {
+        ""
+    };
+    StoreConfigError::setting("nodes", format!("this is {format}, not a URL; write {url}{hint}"))
 }
 
 /// Whether the text describes a Sentinel setup: by a scheme such as `redis+sentinel://`, by an

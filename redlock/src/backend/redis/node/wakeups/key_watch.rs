@@ -117,7 +117,7 @@ impl KeyWatch {
     async fn request_ttl(&self, echo_hash: &Str) -> Result<Resp3Frame, Failure> {
         let state = &self.user.0.node_state;
         let call = std::pin::pin!(self.client.call_echo(echo_hash, &self.key));
-        let timeout = state.config.access.connect_timeout;
+        let timeout = state.config.server.access.connect_timeout;
         let timer = state.env.sleep_until(state.env.now().saturating_add(timeout));
 
         let Either::Left((outcome, _)) = select(call, timer).await else {

@@ -32,13 +32,13 @@ pub(super) fn main_key(config: &RedisConfig) -> Value {
 
 fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
     // This cannot fail, because the name is valid.
-    LockName::new("preflight").map(|name| keys::main(&config.prefix, &name)).unwrap_or_default()
+    LockName::new("preflight").map(|name| keys::main(&config.server.prefix, &name)).unwrap_or_default()
 }
 
 /// All commands that the scripts run, with their keys.
 pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     let main = plain_main_key(config);
-    let main_pattern = acl::main_keys(&config.prefix);
+    let main_pattern = acl::main_keys(&config.server.prefix);
 
     // Test one sample key for each pattern of the ACL rule.
     let mut samples =
@@ -139,7 +139,7 @@ pub(super) fn may_send(
     match checked.may().and_then(|may| may.get(index)) {
         Some(May::Yes | May::NoSuchCommand) => Ok(()),
         Some(May::No) => {
-            let user = config.access.login.username.as_deref().unwrap_or("default");
+            let user = config.server.access.login.username.as_deref().unwrap_or("default");
             Err(Unread::denied(format!("user {user} lacks the permission ({permission})")))
         }
         None if acl::is_expected(permission, config)
