@@ -4,9 +4,10 @@ use redlock::{FencingToken, HoldReason, Holder, Holding, LockView};
 use serde_json::{Value, json};
 
 use crate::duration::millis;
+use crate::source::LockSource;
 
 /// The holder of a lock, according to all nodes together.
-pub(crate) fn summary(lock: &LockView) -> Value {
+pub(crate) fn summary(lock: &LockView, source: &LockSource) -> Value {
     let holding = lock.holder();
     let state = match &holding {
         Some(holding) if holding.is_revoked => "revoked",
@@ -32,26 +33,26 @@ pub(crate) fn summary(lock: &LockView) -> Value {
         "held_for_ms": holding.as_ref().and_then(|holding| holding.held_for).map(millis),
         "remaining_ms": holding.as_ref().and_then(|holding| holding.remaining).map(millis),
         "token": holding.as_ref().and_then(|holding| holding.token).map(FencingToken::get),
-        "reason": holding.as_ref().map(reason),
+        "reason": holding.as_ref().map(|holding| reason(holding, source)),
         "votes": holding.as_ref().map_or(0, |holding| holding.votes),
         "shared": holding.as_ref().is_some_and(|holding| holding.readers > 0),
-        "readers": lock.readers().iter().map(reader).collect::<Vec<_>>(),
+        "readers": lock.readers().iter().map(|one| reader(one, source)).collect::<Vec<_>>(),
         "waiters": lock.waiters(),
     })
 }
 
-fn reader(reader: &Holding) -> Value {
+fn reader(reader: &Holding, source: &LockSource) -> Value {
     json!({
         "state": if reader.is_revoked { "revoked" } else { "held" },
         "holder": reader.holder.as_ref().map(holder),
         "held_for_ms": reader.held_for.map(millis),
         "remaining_ms": reader.remaining.map(millis),
-        "reason": reason(reader),
+        "reason": reason(reader, source),
         "votes": reader.votes,
     })
 }
 
-fn reason(holding: &Holding) -> Value {
+fn reason(holding: &Holding, source: &LockSource) -> Value {
     let (code, silence, former) = match &holding.reason {
         HoldReason::AbandonedStep => ("abandoned_step", None, None),
         HoldReason::NotRenewed { since, .. } => ("not_renewed", Some(*since), None),
@@ -61,7 +62,7 @@ fn reason(holding: &Holding) -> Value {
     };
     json!({
         "code": code,
-        "why": holding.why(),
+        "why": source.explain(holding),
         "not_renewed_for_ms": silence.map(millis),
         "revoked_holder": former.map(holder),
     })

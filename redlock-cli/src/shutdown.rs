@@ -19,8 +19,8 @@ pub(crate) async fn after_release(locks: &Locks, front: &mut FrontLink) -> usize
     let report = shut_down(locks).await;
     if report.stray_keys > 0 {
         front.warn(
-            "a node has missed the release, and refuses the lock until its next use or `redlock wait` \
-             removes the key",
+            "a node has missed the release, and keeps the key for the takeover delay; if the lock stays taken, \
+             `redlock revoke --force` frees it",
         );
     }
     report.unsettled

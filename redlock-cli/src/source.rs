@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use redlock::config::Reader;
 use redlock::node::MemoryStatus;
-use redlock::{BuildError, Locks, LocksBuilder};
+use redlock::{BuildError, Holding, Locks, LocksBuilder, Readable, Ttl};
 
 use crate::duration;
 use crate::exit::CliError;
@@ -299,8 +299,33 @@ impl LockSource {
             return builder;
         }
 
-        let needed = self.ttl.unwrap_or(DEFAULT_MAX_TTL).saturating_add(time);
-        builder.max_ttl(needed.clamp(DEFAULT_MAX_TTL, redlock::Ttl::MAX))
+        let ttl = self.ttl.unwrap_or(DEFAULT_MAX_TTL);
+        let builder = builder.max_ttl(ttl.saturating_add(time).clamp(DEFAULT_MAX_TTL, Ttl::MAX));
+
+        // `revoke --force` would wait for all of that time. An invalid TTL is reported at the start.
+        match Ttl::new(ttl) {
+            Ok(ttl) => builder.max_validity(ttl),
+            Err(_) => builder,
+        }
+    }
+
+    /// Says what keeps a lock. The command that frees it gets the options that select these nodes.
+    pub(crate) fn explain(&self, holding: &Holding) -> Option<String> {
+        let Source { nodes, config, password_file, node_set, .. } = &self.source;
+        let path = |path: &PathBuf| path.display().to_string();
+        let values = [
+            ("--nodes", nodes.clone()),
+            ("--config", config.as_ref().map(path)),
+            ("--password-file", password_file.as_ref().map(path)),
+            ("--node-set", node_set.map(|number| number.to_string())),
+        ];
+
+        let mut options = if self.local { " --local".to_owned() } else { String::new() };
+        for (option, value) in values {
+            let Some(value) = value else { continue };
+            options += &format!(" {option} {}", Readable(&shlex::try_quote(&value).unwrap_or_default()));
+        }
+        Some(holding.why()?.replacen("`redlock revoke", &format!("`redlock revoke{options}"), 1))
     }
 
     /// Waits for a lock or a leadership, or returns `None` once the longest TTL must be read again:

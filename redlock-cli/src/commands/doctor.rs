@@ -37,7 +37,8 @@ use verdict::Verdict;
 /// Checks how each node is configured, and whether the nodes are consistent with each other.
 /// Findings are listed with a code and advice, most severe first, followed by the impact of
 /// restarting each node and how to avoid it. The last line shows whether a lock can be acquired
-/// now, and if not, why. Settings that this user may not read are reported as unknown. Without
+/// now, and if not, why. Settings that this user may not read are reported as unknown. With
+/// three or more nodes, it scans the keys for releases that a node has missed. Without
 /// --try the command does not modify keys or settings, so you can run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

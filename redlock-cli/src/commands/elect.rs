@@ -333,7 +333,7 @@ impl Args {
         reporter.flush().await;
         match outcome.ending {
             Ending::Release => {}
-            Ending::CutShort => leadership.mark_cut_short(),
+            Ending::CutShort | Ending::Stopped => leadership.mark_cut_short(),
             Ending::Expire => {
                 // A new command would run beside the processes of the old one.
                 leadership.let_expire();

@@ -57,12 +57,12 @@ impl Args {
         // An incomplete list is printed too.
         let found = listed.as_ref().unwrap_or_else(|error| &error.found);
         if self.json {
-            let locks: Vec<_> = found.iter().map(lock_json::summary).collect();
+            let locks: Vec<_> = found.iter().map(|lock| lock_json::summary(lock, &self.source)).collect();
             let periods = periods.as_deref().ok().map(periods::json);
             let document = json!({ "complete": listed.is_ok(), "locks": locks, "periods": periods });
             output::line(format_args!("{document:#}"));
         } else if !found.is_empty() {
-            output::print(table(found));
+            output::print(table(found, &self.source));
         } else if listed.is_ok() {
             output::line("No lock is held.");
             self.source.report_prefix();
@@ -82,22 +82,24 @@ impl Args {
     }
 }
 
-fn table(locks: &[LockView]) -> String {
+fn table(locks: &[LockView], source: &LockSource) -> String {
     let heading = ["LOCK", "FOR", "LEFT", "HOLDER"].map(str::to_owned).to_vec();
-    align(&std::iter::once(heading).chain(locks.iter().flat_map(rows)).collect::<Vec<_>>())
+    align(
+        &std::iter::once(heading).chain(locks.iter().flat_map(|lock| rows(lock, source))).collect::<Vec<_>>(),
+    )
 }
 
 /// One row for the holder, or one for each reader.
-fn rows(lock: &LockView) -> Vec<Vec<String>> {
+fn rows(lock: &LockView, source: &LockSource) -> Vec<Vec<String>> {
     match lock.holder() {
         Some(holding) if holding.readers > 0 => {
-            lock.readers().into_iter().map(|reader| row(lock, Some(reader))).collect()
+            lock.readers().into_iter().map(|reader| row(lock, Some(reader), source)).collect()
         }
-        holding => vec![row(lock, holding)],
+        holding => vec![row(lock, holding, source)],
     }
 }
 
-fn row(lock: &LockView, holding: Option<Holding>) -> Vec<String> {
+fn row(lock: &LockView, holding: Option<Holding>, source: &LockSource) -> Vec<String> {
     let name = readable_name(&lock.name);
     let Some(holding) = holding else {
         return [&name, "-", "-", "unknown, somebody may hold it"].map(str::to_owned).to_vec();
@@ -108,7 +110,7 @@ fn row(lock: &LockView, holding: Option<Holding>) -> Vec<String> {
         _ => "",
     };
     let holder = holding.who().unwrap_or_else(|| "-".to_owned());
-    let why = holding.why().map(|why| format!(", {why}")).unwrap_or_default();
+    let why = source.explain(&holding).map(|why| format!(", {why}")).unwrap_or_default();
 
     vec![
         name,

@@ -111,7 +111,9 @@ impl Args {
 
         let holder = holding.who().unwrap_or_else(|| "an unidentified client".to_owned());
         let state = if holding.is_revoked { "was revoked by" } else { "is held by" };
-        log::info(format_args!("{name} {state} {holder}; freeing it once the holder's validity has ended"));
+        log::info(format_args!(
+            "{name} {state} {holder}; --force waits for the end of the holder's validity"
+        ));
     }
 
     /// Reports that there was nothing to revoke, and where the user's holder may be instead.

@@ -432,7 +432,7 @@ impl Args {
 
         match outcome.ending {
             Ending::Release => {}
-            Ending::CutShort => guard.mark_cut_short(),
+            Ending::CutShort | Ending::Stopped => guard.mark_cut_short(),
             Ending::Expire => return Ok((self.let_expire(guard, &outcome, front), Ok(()))),
         }
 
@@ -442,7 +442,7 @@ impl Args {
         if let Some(delayed) = DelayedRelease::of(&held, min_hold_end) {
             delayed.report(outage.as_ref(), self.verbose, front);
             delayed.wait(front).await;
-        } else if self.verbose
+        } else if (self.verbose || (outcome.ending == Ending::Stopped && held.kept_until().is_some()))
             && let Some(text) = self.describe_end(&held, &outcome, &released)
         {
             front.info(text);

@@ -93,7 +93,7 @@ impl Args {
         view.locks.extend(slots.into_iter().filter(permits::is_in_use));
 
         if self.json {
-            output::print(json::render(&view));
+            output::print(json::render(&view, &self.source));
         } else {
             self.print_tables(&view);
         }
@@ -107,7 +107,7 @@ impl Args {
         let has_unused_name = view.locks.iter().any(|lock| is_unused(lock, view));
         let note = if has_unused_name { self.source.prefix_note(&stdout) } else { None };
 
-        output::print(table::render(view, note.as_deref(), terminal::width(&stdout)));
+        output::print(table::render(view, &self.source, note.as_deref(), terminal::width(&stdout)));
         output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
     }
 }

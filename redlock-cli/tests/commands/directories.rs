@@ -186,6 +186,14 @@ fn period_in_memory_is_refused_under_any_path() {
 }
 
 #[test]
+fn forcing_a_local_lock_does_not_wait_for_its_takeover_delay() {
+    let script = "redlock run --local --ttl 4 --takeover-delay 1h a sh -c 'exit 143' || echo stopped
+        redlock revoke --local --force a
+        redlock run --local -n a true";
+    with_run_lock("1777", script).exits(0).prints("stopped").reports("the lock is left to expire");
+}
+
+#[test]
 fn local_period_below_var_tmp_survives_a_reboot() {
     assert_eq!(with_run_lock("755", "job --local; reboot; job --local").exits(0).stdout, "ran\n");
 }

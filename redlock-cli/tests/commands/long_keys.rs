@@ -155,11 +155,35 @@ fn rolling_restart_stops_before_it_frees_a_dead_holders_lock() {
     waiting.finish().exits(0);
 }
 
-/// Makes the lock `a` look as if its holder had been silent for five minutes.
-fn age(fleet: &RedisFleet) {
+/// Takes five minutes off the lock `a`, as a step of the servers' clocks does.
+fn step_clocks(fleet: &RedisFleet) {
     for server in fleet.iter() {
         server.command(&["PEXPIRE", "redlock:a", "300000"]).unwrap();
     }
+}
+
+/// Makes the lock `a` look as if its holder had been silent for five minutes.
+fn age(fleet: &RedisFleet) {
+    step_clocks(fleet);
+
+    let backdate = "local text = redis.call('GET', KEYS[1]) \
+                    if text then redis.call('SET', KEYS[1], (text:gsub(':%d+ ', ':0 ', 1)), 'KEEPTTL') end";
+    for server in fleet.iter() {
+        server.command(&["EVAL", backdate, "1", "#redlock:aux:{redlock:a}"]).unwrap();
+    }
+}
+
+#[test]
+fn step_of_the_servers_clocks_does_not_make_a_holder_look_dead() {
+    let (fleet, urls) = start();
+    let locks = client(&urls).max_ttl(SHORT_TTL).build_blocking().unwrap();
+    let guard = locks.lock("a").takeover_delay(Duration::from_secs(600)).acquire().unwrap();
+    let held = guard.held();
+    guard.let_expire();
+    step_clocks(&fleet);
+
+    finish(quick(&urls, &["revoke", "--force", "a"])).exits(0);
+    assert!(redlock::Instant::now() >= held.valid_until());
 }
 
 #[test]
@@ -218,7 +242,7 @@ fn command_that_status_prints_frees_only_the_dead_holders_lock() {
     let advice = reason["why"].as_str().unwrap().split('`').nth(1).unwrap();
     finish(command(&["status", "a"])).prints(advice);
     finish(command(&["list"])).prints(advice);
-    finish(command(&["run", "-v", "-n", "a", "true"])).exits(1).reports(advice);
+    finish(command(&["run", "-v", "-n", "a", "true"])).exits(1).reports("redlock revoke --force --token");
 
     let words: Vec<_> = advice.split(' ').skip(1).collect();
     finish(command(&words)).exits(0).prints("revoked: the lock has ended");
@@ -226,6 +250,21 @@ fn command_that_status_prints_frees_only_the_dead_holders_lock() {
     kill_holder(command, "10m");
     finish(command(&words)).exits(1).reports("another fencing token");
     assert_kept_for(command, Duration::from_secs(610));
+}
+
+#[test]
+fn command_that_status_prints_has_the_options_that_select_the_nodes() {
+    let fleet = fleet(1);
+    kill_holder(|arguments| at(&fleet.urls(), arguments), "10m");
+    age(&fleet);
+
+    let sandbox = Sandbox::new();
+    let file = sandbox.write("my locks.toml", &crate::support::config(&fleet.urls(), ""));
+    let status = finish(redlock(&["status", "--config", file.to_str().unwrap(), "a"]));
+    let advice = shlex::split(status.stdout.split('`').nth(1).unwrap()).unwrap();
+
+    let words: Vec<_> = advice.iter().skip(1).map(String::as_str).collect();
+    finish(redlock(&words)).exits(0).prints("revoked: the lock has ended");
 }
 
 #[test]

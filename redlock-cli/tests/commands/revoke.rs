@@ -53,7 +53,7 @@ fn advice_to_force_frees_a_long_lock_and_a_long_permit() {
         finish(call(&[&["revoke"], slot, &["a"]])).exits(75).reports("revoke --force");
         finish(call(&[&["revoke", "--force"], slot, &["a"]]))
             .exits(0)
-            .reports("freeing it once the holder's validity has ended")
+            .reports("--force waits for the end of the holder's validity")
             .prints("revoked: the lock has ended\n");
         holder.finish().exits(75);
         finish(call(&[&["run", "-w", "30"], slots, &["a", "true"]])).exits(0);

@@ -356,6 +356,15 @@ impl LocksBuilder {
         self
     }
 
+    /// Limits the time for which a holder relies on one renewal. The default is
+    /// [`max_ttl`](Self::max_ttl). Set it if you have raised that only for a takeover delay or a minimum
+    /// hold time, because [`force_revoke`](crate::Locks::force_revoke) must wait for this long.
+    #[must_use]
+    pub fn max_validity(mut self, max: crate::Ttl) -> Self {
+        self.settings.max_validity = Some(max);
+        self
+    }
+
     /// As [`Lock::renew_at_most`](crate::Lock::renew_at_most), for all locks. No limit by default.
     ///
     /// The limit also applies to each leadership, so a campaign logs the warning

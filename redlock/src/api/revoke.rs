@@ -72,11 +72,11 @@ pub enum RevokeError {
         remaining: Duration,
     },
     /// The lock was revoked, but cannot be freed early, because nothing shows how long its holder may
-    /// rely on it. That needs a store without the restart guard, and a holder of version 0.3, or one
-    /// without fencing on Redis or memcached.
+    /// rely on it. That needs a store without the restart guard, and a holder or an earlier revoker of
+    /// version 0.3, or a holder without fencing on Redis or memcached.
     #[error(
-        "{name} was revoked, but stays taken for another {}, because its holder has not stored how long it may \
-         rely on the lock; wait, or stop that holder and delete the lock's key on every node",
+        "{name} was revoked, but stays taken for another {}, because the nodes do not show how long its holder \
+         may rely on the lock; wait, or stop that holder and delete the lock from every node (docs/formats.md names its key)",
         Seconds(*remaining)
     )]
     #[non_exhaustive]

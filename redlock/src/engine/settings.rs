@@ -24,6 +24,8 @@ pub(crate) struct Settings {
     pub(crate) max_ttl: Ttl,
     /// The origin of `max_ttl`, which decides how much of a TTL a holder may rely on.
     pub(crate) max_ttl_source: MaxTtlSource,
+    /// A further limit of each validity.
+    pub(crate) max_validity: Option<Ttl>,
     /// How long a node may take to reply; `None` for the default, see [`Settings::node_timeout`].
     pub(crate) node_timeout: Option<Duration>,
     /// The largest number of round trips that any of the nodes needs for a request.
@@ -81,6 +83,7 @@ impl Settings {
             ttl,
             max_ttl: ttl.max(DEFAULT_MAX_TTL),
             max_ttl_source: MaxTtlSource::Unstated,
+            max_validity: None,
             node_timeout: None,
             round_trips: 1,
             drift_factor: DriftFactor::DEFAULT,
@@ -119,7 +122,7 @@ impl Settings {
     /// Splits a TTL into two parts. The holder may rely on the lock during the first. During the
     /// second, the key only stays on the nodes to keep other clients out.
     pub(crate) fn split_ttl(&self, ttl: Ttl) -> (Ttl, Duration) {
-        let valid = self.max_ttl_source.reliable_part(ttl);
+        let valid = self.max_ttl_source.reliable_part(self.max_validity.map_or(ttl, |max| max.min(ttl)));
         (valid, ttl.get().saturating_sub(valid.get()))
     }
 

@@ -8,15 +8,16 @@ use super::table::winner;
 use crate::duration::millis;
 use crate::lock_json::{holder, summary};
 use crate::readiness;
+use crate::source::LockSource;
 
-pub(super) fn render(view: &FleetView) -> String {
+pub(super) fn render(view: &FleetView, source: &LockSource) -> String {
     let document = json!({
         "quorum": { "nodes": view.quorum.nodes(), "needed": view.quorum.size() },
         "reached": view.reached(),
         "readiness": readiness::json(&view.readiness),
         "node_set": view.node_set,
         "nodes": view.nodes.iter().map(|one| node(one, view.node_set)).collect::<Vec<_>>(),
-        "locks": view.locks.iter().map(lock).collect::<Vec<_>>(),
+        "locks": view.locks.iter().map(|one| lock(one, source)).collect::<Vec<_>>(),
         "periods": view.periods.as_deref().ok().map(crate::periods::json),
     });
     format!("{document:#}\n")
@@ -51,8 +52,8 @@ fn node_state(node: &NodeState) -> &'static str {
     }
 }
 
-fn lock(lock: &LockView) -> Value {
-    let mut whole = summary(lock);
+fn lock(lock: &LockView, source: &LockSource) -> Value {
+    let mut whole = summary(lock, source);
     whole["nodes"] = nodes(lock);
     whole
 }

@@ -7,6 +7,7 @@ use redlock::{FleetView, Holder, Holding, LockView, NodeState, ObstacleKind, Rea
 use crate::duration::{readable, whole_seconds};
 use crate::permits::readable_name;
 use crate::readiness;
+use crate::source::LockSource;
 use crate::table::align;
 use crate::terminal::wrap;
 
@@ -14,7 +15,12 @@ use crate::terminal::wrap;
 const MAX_HOLDER_WIDTH: usize = 24;
 
 /// `width` is that of the terminal. Without one, lines are not wrapped.
-pub(super) fn render(view: &FleetView, prefix_note: Option<&str>, width: Option<usize>) -> String {
+pub(super) fn render(
+    view: &FleetView,
+    source: &LockSource,
+    prefix_note: Option<&str>,
+    width: Option<usize>,
+) -> String {
     let mut text = format!(
         "Nodes: {} of {} reached, {} needed\n",
         view.reached(),
@@ -42,7 +48,7 @@ pub(super) fn render(view: &FleetView, prefix_note: Option<&str>, width: Option<
 
     for lock in &view.locks {
         text += "\n";
-        text += &lock_section(lock, view);
+        text += &lock_section(lock, view, source);
     }
     text
 }
@@ -109,8 +115,8 @@ fn clock_difference(ahead: i64) -> String {
     }
 }
 
-fn lock_section(lock: &LockView, view: &FleetView) -> String {
-    let mut text = summary(lock, &view.locks);
+fn lock_section(lock: &LockView, view: &FleetView, source: &LockSource) -> String {
+    let mut text = summary(lock, &view.locks, source);
     if let Some(period) = view.periods.iter().flatten().find(|period| period.name == lock.name) {
         text += &format!("  its job is due in {}\n", readable(period.remaining));
     }
@@ -157,11 +163,11 @@ fn missing_vote(error: &NodeError, view: &FleetView) -> &'static str {
 
 /// The state of a lock according to all nodes together. `all` may have the permits of a semaphore
 /// with its name.
-fn summary(lock: &LockView, all: &[LockView]) -> String {
+fn summary(lock: &LockView, all: &[LockView], source: &LockSource) -> String {
     let nodes = lock.quorum.nodes();
     let name = readable_name(&lock.name);
     if let Some(holding) = lock.holder() {
-        return held_summary(lock, &name, &holding);
+        return held_summary(lock, &name, &holding, source);
     }
 
     if !lock.is_held_by_nobody() {
@@ -193,16 +199,20 @@ fn summary(lock: &LockView, all: &[LockView]) -> String {
     }
 }
 
-fn held_summary(lock: &LockView, name: &str, holding: &Holding) -> String {
+fn held_summary(lock: &LockView, name: &str, holding: &Holding, source: &LockSource) -> String {
     let nodes = lock.quorum.nodes();
     if holding.is_revoked {
-        return format!("{name}: {holding}\n");
+        let line = format!("{name}: {holding}\n");
+        return match holding.why().zip(source.explain(holding)) {
+            Some((plain, complete)) => line.replace(&plain, &complete),
+            None => line,
+        };
     }
     if holding.readers > 0 {
         let lines: String = lock
             .readers()
             .iter()
-            .map(|reader| reader_line(reader, nodes) + &why_line(reader, "    "))
+            .map(|reader| reader_line(reader, nodes) + &why_line(reader, source, "    "))
             .collect();
         return format!("{name}: shared by {}\n{lines}", count_readers(holding.readers));
     }
@@ -221,12 +231,12 @@ fn held_summary(lock: &LockView, name: &str, holding: &Holding) -> String {
     }
 
     let holder = holding.who().unwrap_or_else(|| "an unidentified client".to_owned());
-    format!("{name}: held by {holder}\n  {}\n{}", figures.join(", "), why_line(holding, "  "))
+    format!("{name}: held by {holder}\n  {}\n{}", figures.join(", "), why_line(holding, source, "  "))
 }
 
 /// What keeps the lock. Empty for a live holder. It is never wrapped, because it may have a command.
-fn why_line(holding: &Holding, indent: &str) -> String {
-    holding.why().map(|why| format!("{indent}{why}\n")).unwrap_or_default()
+fn why_line(holding: &Holding, source: &LockSource, indent: &str) -> String {
+    source.explain(holding).map(|why| format!("{indent}{why}\n")).unwrap_or_default()
 }
 
 fn count_readers(count: usize) -> String {

@@ -362,20 +362,20 @@ impl Lifecycle {
         self.is_given_up || (!has_processes && reporter.is_none())
     }
 
-    /// Whether the command was interrupted, so that its requests may still be in flight.
+    /// Whether the command was interrupted against its will, so that its requests may still be in flight.
     pub(super) fn was_cut_short(&self) -> bool {
-        self.reason != EndReason::Normal || self.has_failed || (self.must_finish && self.was_stopped())
+        self.reason != EndReason::Normal || self.has_failed
     }
 
-    /// Whether a signal or `--max-time` has kept the command from succeeding. The signal may also have
+    /// Whether a signal or `--max-time` has kept a job from succeeding. The signal may also have
     /// gone to the command alone.
-    fn was_stopped(&self) -> bool {
+    pub(super) fn was_stopped(&self) -> bool {
         let code = self.command_exit_code();
         let is_code_of = |signal: Signal| code == exit::signal_code(signal.as_raw());
 
         let has_died_of_a_stop =
             [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM].into_iter().any(is_code_of);
-        has_died_of_a_stop || (self.stop_signal.is_some() && code != 0)
+        self.must_finish && (has_died_of_a_stop || (self.stop_signal.is_some() && code != 0))
     }
 
     /// Whether running processes need the lock. With `--close`, only the command itself does.

@@ -30,8 +30,10 @@ pub(crate) struct Outcome {
 /// How the lock must end after the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The command has finished, or was asked to stop.
+    /// The command has finished, or a leader was asked to stop.
     Release,
+    /// A job was stopped before it had succeeded, so a takeover delay applies.
+    Stopped,
     /// The command was interrupted against its will, so a takeover delay applies.
     CutShort,
     /// Processes run on, because they could not be killed. The keys must stay until they expire.
@@ -163,6 +165,8 @@ impl Supervisor<'_> {
             Ending::Expire
         } else if self.lifecycle.was_cut_short() {
             Ending::CutShort
+        } else if self.lifecycle.was_stopped() {
+            Ending::Stopped
         } else {
             Ending::Release
         };

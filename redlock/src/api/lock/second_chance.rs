@@ -36,8 +36,10 @@ pub(super) fn second_chance(
             return Err(error);
         }
 
+        let has_slept = matches!(error, AcquireError::NotDue(_));
         for lock in locks {
-            *lock = lock.clone().with_rest_of_wait(lock.since(started));
+            let rest = lock.clone().having_waited(lock.since(started));
+            *lock = if has_slept { rest.with_time_for_a_round() } else { rest };
         }
         Ok(())
     })
@@ -100,16 +102,14 @@ impl Lock {
         before(&*client.driver.env, Some(time), client.access(self.step_end).ended()).await;
     }
 
-    /// Takes an earlier wait off the limit. If too little is left for a round, the call makes a single
-    /// try instead, so that it does not report a free lock as unavailable.
-    fn with_rest_of_wait(self, waited: Duration) -> Self {
+    /// If too little of the wait limit is left for a round, makes the call a single try, so that it does
+    /// not report a free lock as unavailable.
+    fn with_time_for_a_round(self) -> Self {
         let Ok((client, _, ttl)) = self.validate() else { return self };
-        let node_timeout = client.settings.node_timeout(ttl);
 
-        let lock = self.having_waited(waited);
-        if lock.wait_limit.is_some_and(|left| left < node_timeout) {
-            return lock.wait_at_most(Duration::ZERO);
+        if self.wait_limit.is_some_and(|left| left < client.settings.node_timeout(ttl)) {
+            return self.wait_at_most(Duration::ZERO);
         }
-        lock
+        self
     }
 }

@@ -4,6 +4,7 @@ pub(super) mod acl;
 pub(super) mod topology;
 mod url;
 
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,7 @@ const SENTINEL_PORT: u16 = 26_379;
 /// assert_eq!(config.address(), "10.0.0.1:6379/2");
 /// # Ok(()) }
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct RedisConfig {
     /// Its endpoints are the master, the sentinels, or the seeds of a Cluster.
     pub(crate) server: ServerConfig,
@@ -462,6 +463,17 @@ impl RedisConfig {
             return Err(StoreConfigError::setting("sentinelPassword", problem));
         }
         Ok(())
+    }
+}
+
+impl fmt::Debug for RedisConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RedisConfig")
+            .field("address", &self.address())
+            .field("prefix", &self.server.prefix)
+            .field("access", &self.server.access)
+            .field("sentinel_login", &self.sentinel_login)
+            .finish()
     }
 }
 

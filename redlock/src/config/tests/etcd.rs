@@ -37,10 +37,13 @@ fn errors_name_key_and_line_but_no_password() {
     for (text, expected) in [
         (
             "addrs = []",
-            "etc.toml:2: [lock.etcd] addrs: there is no endpoint; expected at least one host[:port]",
+            "etc.toml:2: [lock.etcd] addrs: there are no addresses of etcd members; expected at least one host:port",
         ),
-        ("addrs = ['a',\n'A:2379']", "etc.toml:3: [lock.etcd] addrs: endpoint 2 is a duplicate"),
-        ("addrs = ['http://a']", "etc.toml:2: [lock.etcd] addrs: endpoint 1 is invalid"),
+        (
+            "addrs = ['a',\n'A:2379']",
+            "etc.toml:3: [lock.etcd] addrs: address 2 of the etcd members: a:2379 appears twice",
+        ),
+        ("addrs = ['http://a']", "etc.toml:2: [lock.etcd] addrs: address 1 of the etcd members: the port"),
         ("username = 'u'", "etc.toml:2: [lock.etcd] username: username is set but password is not"),
         ("password = 'hunter2'", "etc.toml:2: [lock.etcd] password: password is set but username is not"),
         ("certFile = 'c'", "etc.toml:2: [lock.etcd] certFile: certFile is set but keyFile is not"),

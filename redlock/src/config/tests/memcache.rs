@@ -79,12 +79,12 @@ fn errors_name_key_and_line_but_no_secret() {
         (
             "addrs = [\n'a',\n'app:hunter2@b:1']",
             ConfigErrorKind::InvalidValue,
-            "etc.toml:4: [lock.memcache] addrs: address 2 of the memcached servers is not host:port",
+            "etc.toml:4: [lock.memcache] addrs: address 2 of the memcached servers: the port is not a number",
         ),
         (
             "addrs = ['a', 'A:11211']",
             ConfigErrorKind::InvalidValue,
-            "etc.toml:2: [lock.memcache] addrs: a:11211 appears twice in the addresses",
+            "etc.toml:2: [lock.memcache] addrs: address 2 of the memcached servers: a:11211 appears twice",
         ),
         (
             "password = 'hunter2'",

@@ -251,7 +251,7 @@ fn duplicate_member_or_sentinel_is_refused() {
     for (master, of) in [("", "Cluster members"), ("masterName = 'm'\n", "sentinels")] {
         let (kind, message) = refused(&format!("[lock.redis]\n{master}addrs = ['a:1', 'b:1', 'A:1']"));
         assert_eq!(kind, ConfigErrorKind::InvalidValue);
-        assert!(message.contains(&format!("a:1 appears twice in the addresses of the {of}")), "{message}");
+        assert!(message.contains(&format!("address 3 of the {of}: a:1 appears twice")), "{message}");
     }
 }
 

@@ -60,13 +60,13 @@ fn tls_paths_are_relative_to_the_file() {
 fn errors_name_key_and_line_but_no_secret() {
     check(
         "addrs = [\n'zk1',\n'u:hunter2@zk2',\n]",
-        "4: [lock.zookeeper] addrs: member 2: the port is not a number; expected host[:port], such as \
-         10.0.0.1:2181 or [::1]:2181",
+        "4: [lock.zookeeper] addrs: address 2 of the ZooKeeper members: the port is not a number; expected host, \
+         host:port or [IPv6]:port, without user and password",
     );
 
     check(
         "addrs = []",
-        "2: [lock.zookeeper] addrs: no member is named; expected host[:port], several of them separated by commas",
+        "2: [lock.zookeeper] addrs: there are no addresses of ZooKeeper members; expected at least one host:port",
     );
 
     check(

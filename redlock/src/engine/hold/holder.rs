@@ -77,42 +77,43 @@ impl Holder {
     }
 }
 
-/// The stamp in a description.
-pub(crate) fn stamp_of(description: &Description) -> Option<Stamp> {
+/// The stamp in a description. `now` is the reader's wall clock, in milliseconds since 1970.
+pub(crate) fn stamp_of(description: &Description, now: u64) -> Option<Stamp> {
     let (host, _) = description.as_str().split_once(' ')?;
-    split_stamp(host).1
+    split_stamp(host, now).1
 }
 
-/// Parses `HOST#KIND:KEY_TIME:TTL:MAX_VALIDITY:TOKENS`, with times in milliseconds. Version 0.3 takes
-/// all that for the host, which it only displays. It would misread a stamp in the text.
-fn split_stamp(field: &str) -> (&str, Option<Stamp>) {
+/// Parses `HOST#KIND:KEY_TIME:TTL:MAX_VALIDITY:TOKENS:WRITTEN`, with times in milliseconds. Version 0.3
+/// takes all that for the host. It would misread a stamp in the text.
+fn split_stamp(field: &str, now: u64) -> (&str, Option<Stamp>) {
     let parse = |stamp: &str| {
         let (name, numbers) = stamp.split_once(':')?;
         let &(_, kind) = STAMP_KINDS.iter().find(|(known, _)| *known == name)?;
         let numbers: Vec<u64> = numbers.split(':').map(str::parse).collect::<Result<_, _>>().ok()?;
 
-        let &[key_time, ttl, max_validity, tokens] = &numbers[..] else { return None };
-        let [key_time, ttl, max_validity] = [key_time, ttl, max_validity].map(Duration::from_millis);
-        Some(Stamp { kind, key_time, ttl, max_validity, tokens })
+        let &[key_time, ttl, max_validity, tokens, written] = &numbers[..] else { return None };
+        let times = [key_time, ttl, max_validity, now.saturating_sub(written)];
+        let [key_time, ttl, max_validity, wall_age] = times.map(Duration::from_millis);
+        Some(Stamp { kind, key_time, ttl, max_validity, tokens, wall_age })
     };
 
     let stamped = field.rsplit_once('#').and_then(|(host, stamp)| Some((host, Some(parse(stamp)?))));
     stamped.unwrap_or((field, None))
 }
 
-fn format_stamp(stamp: Stamp) -> String {
-    let Stamp { kind, key_time, ttl, max_validity, tokens } = stamp;
+fn format_stamp(stamp: Stamp, now: u64) -> String {
+    let Stamp { kind, key_time, ttl, max_validity, tokens, .. } = stamp;
     let name = STAMP_KINDS.iter().find(|(_, known)| *known == kind).map_or("", |(name, _)| name);
 
     // Round in the direction in which a reader waits longer.
     let [ttl, max_validity] = [ttl, max_validity].map(|time| time.as_nanos().div_ceil(1_000_000));
-    format!("#{name}:{}:{ttl}:{max_validity}:{tokens}", key_time.as_millis())
+    format!("#{name}:{}:{ttl}:{max_validity}:{tokens}:{now}", key_time.as_millis())
 }
 
 /// Parses a description with a host, a process id and a start time. Its text is optional.
 fn parse_fields(stored: &str) -> Option<Holder> {
     let mut fields = stored.splitn(4, ' ');
-    let (host, _) = split_stamp(fields.next()?);
+    let (host, _) = split_stamp(fields.next()?, 0);
     let pid = fields.next()?.parse().ok()?;
     let since = fields.next()?.parse().ok()?;
     let text = fields.next().unwrap_or_default();
@@ -166,20 +167,20 @@ impl HolderInfo {
 
     /// As [`description`](Self::description), with a stamp if there is one.
     #[inline]
-    pub(crate) fn stamped(&self, stamp: Option<Stamp>) -> Option<Description> {
+    pub(crate) fn stamped(&self, stamp: Option<Stamp>, env: &dyn Env) -> Option<Description> {
         match stamp {
             None => self.description(),
-            Some(stamp) => Some(self.with_stamp(stamp)),
+            Some(stamp) => Some(self.with_stamp(stamp, env.wall_micros() / 1_000)),
         }
     }
 
     #[cold]
-    fn with_stamp(&self, stamp: Stamp) -> Description {
+    fn with_stamp(&self, stamp: Stamp, now: u64) -> Description {
         let (host, pid) =
             self.host_and_pid.as_deref().and_then(|both| both.split_once(' ')).unwrap_or(("", "0"));
         let host = shortened(host, MAX_STAMPED_HOST_BYTES);
         let text = self.text.as_deref().unwrap_or_default();
-        Description::new(format!("{host}{} {pid} {} {text}", format_stamp(stamp), self.since))
+        Description::new(format!("{host}{} {pid} {} {text}", format_stamp(stamp, now), self.since))
     }
 
     /// The text to store; `None` if there is nothing to describe.
@@ -235,25 +236,32 @@ mod tests {
                 since: 7,
             };
             let plain = info.description().unwrap();
-            assert_eq!(stamp_of(&plain), None);
+            assert_eq!(stamp_of(&plain, 0), None);
 
             for (_, kind) in STAMP_KINDS {
-                let stamp = Stamp { kind, key_time, ttl, max_validity, tokens: 65 };
-                let stamped = info.stamped(Some(stamp)).unwrap();
-                assert_eq!((Holder::from(&stamped), stamp_of(&stamped)), (Holder::from(&plain), Some(stamp)));
+                let stamp = Stamp { kind, key_time, ttl, max_validity, tokens: 65, wall_age: ttl };
+                let stamped = info.with_stamp(stamp, 2_000);
+                assert_eq!(
+                    (Holder::from(&stamped), stamp_of(&stamped, 12_000)),
+                    (Holder::from(&plain), Some(stamp))
+                );
             }
         }
     }
 
     #[test]
     fn stored_form_of_a_stamp_is_stable() {
-        let stamp = stamp_of(&Description::new("web-3#delay:3610000:10000:30000:65 812 7 text")).unwrap();
-        assert_eq!(format_stamp(stamp), "#delay:3610000:10000:30000:65");
+        let stamp =
+            stamp_of(&Description::new("web-3#delay:3610000:10000:30000:65:9 812 7 text"), 9).unwrap();
+        assert_eq!(format_stamp(stamp, 9), "#delay:3610000:10000:30000:65:9");
 
-        for unknown in
-            ["web-3#later:1:2:3:4 812 7", "web-3#step:1:2:3 812 7", "web-3#step:1:2:3:4", " x#step:1:2:3:4 1"]
-        {
-            assert_eq!(stamp_of(&Description::new(unknown)), None, "{unknown}");
+        for unknown in [
+            "web-3#later:1:2:3:4:5 812 7",
+            "web-3#step:1:2:3 812 7",
+            "web-3#step:1:2:3:4:5",
+            " x#step:1:2:3:4:5 1",
+        ] {
+            assert_eq!(stamp_of(&Description::new(unknown), 0), None, "{unknown}");
         }
     }
 

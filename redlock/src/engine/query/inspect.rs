@@ -48,6 +48,7 @@ pub struct LockView {
     pub at: u64,
     /// Whether all nodes keep a wait queue.
     has_queue: bool,
+    can_revoke: bool,
     /// The number of nodes that must reply without an owner's key to prove that this owner does not
     /// hold the lock, even in the previous or the next node set.
     pub(crate) witnesses: usize,
@@ -112,7 +113,7 @@ impl LockView {
     /// The replies in the form that the safety rules take.
     pub(crate) fn snapshot(&self) -> Snapshot {
         let nodes = self.nodes.iter().map(|node| NodeReply {
-            content: node.reply().map_or(Content::Unknown, content),
+            content: node.reply().map_or(Content::Unknown, |reply| content(reply, self.at)),
             is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
             rejection: node.rejected().map(|rejected| rejected.rejection),
             status: node.memory_status,
@@ -315,13 +316,13 @@ impl NodeView {
     }
 }
 
-/// The owners that a reply shows, in the form that the safety rules take.
-fn content(reply: &Inspection) -> Content {
+/// The owners that a reply shows, in the form that the safety rules take. `at` is the wall clock.
+fn content(reply: &Inspection, at: u64) -> Content {
     if !reply.readers.is_empty() {
         let keys = reply.readers.iter().map(|reader| Key {
             owner: reader.owner,
             remaining: Some(reader.remaining),
-            stamp: reader.description.as_ref().and_then(stamp_of),
+            stamp: reader.description.as_ref().and_then(|description| stamp_of(description, at)),
         });
         return Content::Readers(keys.collect());
     }
@@ -331,7 +332,7 @@ fn content(reply: &Inspection) -> Content {
 
     match reply.owner {
         Some(owner) => {
-            let stamp = reply.description.as_ref().and_then(stamp_of);
+            let stamp = reply.description.as_ref().and_then(|description| stamp_of(description, at));
             Content::Writer(Key { owner, remaining: reply.remaining, stamp })
         }
         None => Content::Anonymous,

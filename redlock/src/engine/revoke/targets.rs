@@ -102,12 +102,14 @@ impl Revoker<'_> {
 
         let holding = describe(view, owner, is_reader);
         let read_time = now.saturating_since(self.started);
-        let max_validity = force::max_validity(&view.snapshot(), owner, read_time, driver.drift);
+        let snapshot = view.snapshot();
+        let max_validity = force::max_validity(&snapshot, owner, read_time, driver.drift);
+        let least_time = snapshot.keys_of(owner).filter_map(|key| key.remaining).min().unwrap_or_default();
 
         Ok(Target {
             revocation: Revocation::new(token, driver.nodes().len(), now),
             mode: if is_reader { LockMode::Shared } else { LockMode::Exclusive },
-            description: self.describe_tombstone(&holding, max_validity),
+            description: self.describe_tombstone(&holding, max_validity, least_time),
             holding,
             max_validity,
             countdown: None,
@@ -117,18 +119,26 @@ impl Revoker<'_> {
     }
 
     /// A tombstone replaces the holder's description with that of the revoker. It keeps what a later
-    /// operator needs: the holder's machine, its tokens and its longest validity.
-    fn describe_tombstone(&self, holding: &Holding, max_validity: Option<Duration>) -> Option<Description> {
+    /// operator needs: the holder's machine, its tokens and its longest validity. No tombstone is shorter
+    /// than `key_time`.
+    fn describe_tombstone(
+        &self,
+        holding: &Holding,
+        max_validity: Option<Duration>,
+        key_time: Duration,
+    ) -> Option<Description> {
         let stamp = max_validity.map(|max_validity| Stamp {
             kind: StampKind::Revoked,
-            key_time: Duration::ZERO,
+            key_time,
             ttl: max_validity,
             max_validity,
             tokens: holding.tokens,
+            wall_age: Duration::ZERO,
         });
 
         let text = holding.original_holder().map(Holder::as_former);
-        HolderInfo::new(self.client.host_and_pid.clone(), text).now(&*self.client.driver.env).stamped(stamp)
+        let env = &*self.client.driver.env;
+        HolderInfo::new(self.client.host_and_pid.clone(), text).now(env).stamped(stamp, env)
     }
 }
 

@@ -3,7 +3,8 @@
 //! The remaining time of such a key says nothing about its holder's validity. But a node stores the
 //! holder's description with each grant, and a *stamp* in it says how much time the request asked
 //! for. The difference is the key's *age*, by the node's own clock. No request shortens a key, so the
-//! true time since that grant is at least as long.
+//! true time since that grant is at least as long. A step of the node's clock would inflate the age,
+//! so it counts only as far as the wall clocks of the holder and the reader confirm it.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ pub(crate) enum StampKind {
     TakeoverDelay,
     LongStep,
     AbandonedStep,
-    /// The key is a tombstone. It has no age.
+    /// The key is a tombstone. Its age counts from the revoker's first read.
     Revoked,
 }
 
@@ -36,12 +37,14 @@ pub(crate) struct Stamp {
     pub(crate) max_validity: Duration,
     /// How many fencing tokens belong to the holder, up to the counter beside the key.
     pub(crate) tokens: u64,
+    /// The time since the stamp was written, by the wall clocks of its writer and its reader.
+    pub(crate) wall_age: Duration,
 }
 
 impl Stamp {
     /// The time since the node's latest grant, if the key has this much left.
     pub(crate) fn age(&self, remaining: Duration) -> Duration {
-        self.key_time.saturating_sub(remaining)
+        self.key_time.saturating_sub(remaining).min(self.wall_age)
     }
 
     /// The part of the age that neither rounding nor a fast clock can explain.
@@ -75,7 +78,7 @@ pub(super) mod tests {
     /// The stamp of a key for an hour, with the default settings.
     pub(crate) fn stamp(kind: StampKind) -> Stamp {
         let [ttl, max_validity] = [10, 30].map(Duration::from_secs);
-        Stamp { kind, key_time: HOUR, ttl, max_validity, tokens: 1 }
+        Stamp { kind, key_time: HOUR, ttl, max_validity, tokens: 1, wall_age: HOUR }
     }
 
     #[test]
@@ -87,6 +90,12 @@ pub(super) mod tests {
         assert_eq!(stamp.age(Duration::from_secs(3_496)).as_secs(), 104);
         assert_eq!([3_700, 3_596, 3_496].map(certain), [0, 0, 98_998]);
         assert!(certain(5) > 0 && certain(4) == 0);
+    }
+
+    #[test]
+    fn step_of_the_nodes_clock_does_not_age_a_key() {
+        let stamp = Stamp { wall_age: Duration::from_secs(2), ..stamp(StampKind::LongStep) };
+        assert_eq!(stamp.age(HOUR / 2), stamp.wall_age);
     }
 
     #[test]

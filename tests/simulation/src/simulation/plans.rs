@@ -113,10 +113,10 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if matches!(seed % 47, 14 | 16 | 21 | 24 | 25 | 27) && suits_long_work(seed, &setting) {
         add_schedules(dice, &mut setting);
     }
-    if matches!(seed % 47, 28 | 29 | 33 | 36 | 38)
-        && suits_long_work(seed, &setting)
-        && setting.procedures.is_empty()
-    {
+    // A rush needs permits that become free soon.
+    let suits_long_delays =
+        suits_long_work(seed, &setting) && setting.procedures.is_empty() && seed % PERIOD != 3;
+    if matches!(seed % 47, 28 | 29 | 33 | 36 | 38 | 40) && suits_long_delays {
         setting.features.push(Feature::LongDelays);
     }
     // No known seed has one of these remainders. A delay of three long TTLs would outlast the run.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use redlock::env::Env as _;
 use redlock::{LockName, OwnerToken};
 
 use super::call::Action;
@@ -64,7 +65,8 @@ impl World {
         }
 
         let crashed = self.ledger.now().scene.crashed.clone();
-        let Some(client) = crashed.iter().position(|has_crashed| !has_crashed) else { return };
+        let alive = (0..crashed.len()).filter(|&client| !crashed[client]);
+        let Some(client) = alive.max_by_key(|&client| self.clients[client].env.wall_micros()) else { return };
         let world = Arc::clone(self);
         self.clients[client].env.run(async move { world.remove_strays(client).await }).await;
     }
@@ -85,9 +87,10 @@ impl World {
             return;
         }
 
-        // Only a stamp shows a new process that the key is old, and it needs fencing on Redis.
-        let has_short_lives =
-            self.dice().coin() && self.setting.clients.iter().all(|profile| profile.fencing);
+        // Only a stamp shows a new process that the key is old, and only if its writer's clock is not ahead.
+        let wall_clock = || self.clients[client].env.wall_micros();
+        let sees_ages = self.clients.iter().all(|other| other.env.wall_micros() <= wall_clock());
+        let has_short_lives = sees_ages && self.dice().coin();
         let deadline = self.sim.now() + self.recovery_bound();
         while let found @ [(node, name), ..] = &strays()[..] {
             if self.sim.now() > deadline {

@@ -20,11 +20,7 @@ pub(crate) fn parse(text: &str) -> Result<RedisConfig, StoreConfigError> {
         "redis" | "valkey" => None,
         "rediss" | "valkeys" => Some(TlsFiles::platform()),
         "unix" | "redis+unix" | "redis+socket" => return socket(text, &url),
-        _ => {
-            let problem = "its scheme is not redis:// or rediss://. For etcd, write etcd://A,B,C in place of http://, or \
-                           etcds:// in place of https://. The other stores have zookeeper://, memcached:// and file://";
-            return Err(StoreConfigError::setting("nodes", problem));
-        }
+        _ => return Err(bad_scheme()),
     };
 
     let endpoint = Endpoint::parse(url.endpoints, RedisConfig::DEFAULT_PORT).map_err(RedisConfig::bad_url)?;
@@ -41,6 +37,12 @@ pub(crate) fn parse(text: &str) -> Result<RedisConfig, StoreConfigError> {
     config.server.access.login = REDIS.login_in(&url)?;
     config.server.access.tls = tls;
     Ok(config)
+}
+
+fn bad_scheme() -> StoreConfigError {
+    let problem = "its scheme is not redis:// or rediss://. For etcd, write etcd://A,B,C in place of http://, or \
+                   etcds:// in place of https://. The other stores have zookeeper://, memcached:// and file://";
+    StoreConfigError::setting("nodes", problem)
 }
 
 pub(super) fn bad_socket() -> StoreConfigError {

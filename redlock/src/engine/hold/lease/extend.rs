@@ -105,7 +105,7 @@ impl Lease {
             let mut inner = self.inner();
             let extension = inner.machine.extend(length, &incarnations, driver.drift, started);
             inner.subscribers.push(Subscriber::new(Topic::Extend(extension.round)));
-            (extension, inner.info.stamped(extension.stamp), self.begin_sending(&mut inner))
+            (extension, inner.info.stamped(extension.stamp, self.env()), self.begin_sending(&mut inner))
         };
 
         let round = extension.round;

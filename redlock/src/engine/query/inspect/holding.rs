@@ -17,7 +17,8 @@ const SILENCE_MARGIN: Duration = Duration::from_secs(1);
 /// Why a lock is taken. [`Holding::why`] puts it into words.
 ///
 /// A holder of version 0.3 always counts as [`Live`](HoldReason::Live) until it is revoked. So does
-/// one without fencing on Redis or memcached, and a dead one whose lock simply ends with its TTL.
+/// one without fencing on Redis or memcached, and a dead one whose lock lasts for at most
+/// 30 s and `max_ttl`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HoldReason {
@@ -116,7 +117,7 @@ impl Holding {
             remaining => remaining,
         };
 
-        let newest = newest_stamp(&replies);
+        let newest = newest_stamp(&replies, view.at);
         let mut holder = most_frequent_holder(&replies);
         let mut reason = newest.map_or(HoldReason::Live, |(stamp, age)| HoldReason::of(stamp, age));
         if owner.is_tombstone() {
@@ -125,12 +126,15 @@ impl Holding {
             reason = HoldReason::Revoked { holder: former.flatten() };
         }
 
+        // Without fencing, Redis and memcached store no description, and the counter is another owner's.
+        let tokens = newest.map_or(u64::from(holder.is_some()), |(stamp, _)| stamp.tokens);
+
         let holder = holder.filter(|holder| *holder != Holder::default());
         let since = holder.as_ref().and_then(|holder| holder.since);
         let held_for = since.map(|since| Duration::from_millis(view.at.saturating_sub(since)));
 
         let outlasts_force = newest.is_some_and(|(stamp, _)| outlasts(remaining, stamp.max_validity));
-        let is_stuck = outlasts_force && reason != HoldReason::Live;
+        let is_stuck = view.can_revoke && outlasts_force && reason != HoldReason::Live;
 
         Self {
             holder,
@@ -143,7 +147,7 @@ impl Holding {
             readers: 0,
             is_own: false,
             stuck: is_stuck.then(|| view.name.clone()),
-            tokens: newest.map_or(1, |(stamp, _)| stamp.tokens.max(1)),
+            tokens,
         }
     }
 
@@ -205,9 +209,9 @@ fn most_frequent_holder(replies: &[&Inspection]) -> Option<Holder> {
 }
 
 /// The stamp of the latest grant on any node, and its age.
-fn newest_stamp(replies: &[&Inspection]) -> Option<(Stamp, Duration)> {
+fn newest_stamp(replies: &[&Inspection], at: u64) -> Option<(Stamp, Duration)> {
     let with_age = |reply: &&Inspection| {
-        let stamp = stamp_of(reply.description.as_ref()?)?;
+        let stamp = stamp_of(reply.description.as_ref()?, at)?;
         Some((stamp, stamp.age(reply.remaining?)))
     };
 

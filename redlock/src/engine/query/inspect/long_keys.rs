@@ -131,7 +131,8 @@ impl<'a> LongKeys<'a> {
         let mut contents = Vec::new();
         let mut errors = Vec::new();
         for (_, reply) in replies.into_iter().filter(|(node, _)| self.nodes.contains(node)) {
-            contents.push(reply.as_ref().map_or(Content::Unknown, content));
+            // These rules need no age of a key, and so no wall clock.
+            contents.push(reply.as_ref().map_or(Content::Unknown, |reply| content(reply, 0)));
             errors.extend(reply.err().filter(|error| error.kind.is_transient()));
         }
         Reading { name, contents, errors }

@@ -14,6 +14,11 @@ impl LockView {
             self.named_readers().filter(|&reader| self.votes_of_reader(reader) >= self.quorum.size());
         let mut readers: Vec<Holding> = confirmed.map(|reader| self.describe_reader(reader)).collect();
         readers.sort_by_key(|reader| (reader.is_revoked, Reverse(reader.held_for)));
+
+        // A revocation would stop the live readers too.
+        if readers.iter().any(|reader| reader.reason == HoldReason::Live) {
+            readers.iter_mut().for_each(|reader| reader.stuck = None);
+        }
         readers
     }
 
@@ -53,11 +58,6 @@ impl Holding {
         Some(Self {
             readers: readers.iter().filter(|reader| reader.is_revoked == first.is_revoked).count(),
             remaining: readers.iter().filter_map(|reader| reader.remaining).max(),
-            // A revocation would stop the live readers too.
-            stuck: first
-                .stuck
-                .clone()
-                .filter(|_| readers.iter().all(|reader| reader.reason != HoldReason::Live)),
             ..first.clone()
         })
     }

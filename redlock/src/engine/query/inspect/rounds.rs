@@ -181,6 +181,7 @@ fn view(
         nodes,
         at,
         has_queue: driver.has_queue(),
+        can_revoke: driver.nodes().iter().all(|node| node.abilities().can_revoke),
         witnesses: validator.witnesses(),
     }
 }

@@ -20,6 +20,7 @@ fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
         nodes,
         at: 10_000,
         has_queue: false,
+        can_revoke: true,
         witnesses: quorum.blocking(),
     }
 }
@@ -160,4 +161,16 @@ fn half_revoked_lock_is_not_vacant() {
     let owner = OwnerToken::from_bytes([1; 20]);
     let [key, tombstone] = [owner, owner.tombstone()].map(|token| held(token.to_hex().as_bytes(), 1, 1));
     assert_eq!(view(vec![key, tombstone, free()]).occupancy(), Occupancy::Unknown);
+}
+
+#[test]
+fn no_command_is_advised_on_a_store_that_cannot_revoke() {
+    let description = crate::node::Description::new("web#abandoned:3600000:10000:30000:1:0 812 1");
+    let reply = Inspection::new(true, Some(Duration::from_secs(3_600)));
+    let reply = reply.of_owner((&crate::OwnerToken::from_bytes([1; 20])).into(), Some(description));
+
+    for can_revoke in [false, true] {
+        let view = LockView { can_revoke, ..view(vec![Ok(reply.clone())]) };
+        assert_eq!(view.holder().unwrap().why().unwrap().contains("--force"), can_revoke);
+    }
 }

@@ -11,14 +11,15 @@ use crate::protocol::safety::stamp::{Stamp, StampKind};
 impl LeaseMachine {
     /// The stamp of a request that asks for `key_time`. An ordinary lock has none.
     #[inline]
-    pub(super) fn stamp(&self, key_time: Ttl, tokens: u64, now: Instant) -> Option<Stamp> {
+    pub(super) fn stamp(&mut self, key_time: Ttl, tokens: u64, now: Instant) -> Option<Stamp> {
         let kind = self.stamp_kind(key_time)?;
         let ttl = self.terms.ttl.get();
+        self.is_stamped = true;
 
         // The validity may come from an earlier hold with a longer TTL.
         let validity = self.session.valid_until().saturating_since(now);
-        let max_validity = self.terms.max_ttl.get().max(ttl).max(validity);
-        Some(Stamp { kind, key_time: key_time.get(), ttl, max_validity, tokens })
+        let max_validity = self.terms.max_validity.get().max(ttl).max(validity);
+        Some(Stamp { kind, key_time: key_time.get(), ttl, max_validity, tokens, wall_age: Duration::ZERO })
     }
 
     fn stamp_kind(&self, key_time: Ttl) -> Option<StampKind> {
@@ -26,17 +27,16 @@ impl LeaseMachine {
             return Some(StampKind::AbandonedStep);
         }
 
-        let has_long_step = self.cover.was_requested();
-        if has_long_step && key_time.get() > self.terms.ttl.get().saturating_add(self.extra_time()) {
+        let usual_time = self.terms.ttl.get().saturating_add(self.extra_time());
+        if self.cover.was_requested() && key_time.get() > usual_time {
             return Some(StampKind::LongStep);
-        }
-        if !self.terms.takeover_delay.is_zero() {
-            return Some(StampKind::TakeoverDelay);
         }
 
         // Once a lease has a stamp, each request must replace it.
-        let is_long = key_time > self.terms.max_ttl.min(DEFAULT_MAX_TTL);
-        (is_long || has_long_step).then_some(StampKind::Ttl)
+        if !self.is_stamped && key_time <= self.terms.max_ttl.min(DEFAULT_MAX_TTL) {
+            return None;
+        }
+        Some(if self.terms.takeover_delay.is_zero() { StampKind::Ttl } else { StampKind::TakeoverDelay })
     }
 
     /// The number of fencing tokens from the current hold's to the last one that is reserved.

@@ -63,7 +63,9 @@ pub(crate) fn max_validity(
     };
 
     // Allow for the read, so that the nodes had all been silent for that long at the same instant.
-    let is_old = |key: Key| key.certain_age(drift) >= longest.saturating_add(read_time);
+    // The owner may have renewed between a revoker's read and its tombstone.
+    let is_old =
+        |key: Key| !key.owner.is_tombstone() && key.certain_age(drift) >= longest.saturating_add(read_time);
     let old = snapshot.count(|node| node.rejection.is_none() && node.key_of(owner).is_some_and(is_old));
 
     let has_ended = old >= snapshot.witnesses || stamps().any(|stamp| stamp.proves_end());

@@ -481,6 +481,11 @@ fn validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_lon
     let mut doubtful = stamped(stamp(StampKind::LongStep), [35, 35, 0]);
     doubtful.nodes[0].rejection = Some(Rejection::Unjudged);
     assert_eq!(validity_in(&doubtful, 0), Some(30));
+
+    let mut revoked = stamped(stamp(StampKind::Revoked), [35, 35, 0]);
+    let Content::Writer(key) = &mut revoked.nodes[0].content else { unreachable!() };
+    key.owner = (&A.tombstone()).into();
+    assert_eq!(validity_in(&revoked, 0), Some(30));
 }
 
 #[test]

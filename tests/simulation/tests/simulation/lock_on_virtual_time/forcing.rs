@@ -23,7 +23,7 @@ fn prolong(world: &World, held: &Held) {
     let mut request =
         ExtendRequest::new(held.name().clone(), owner_of(held), Ttl::new(HOUR).unwrap(), world.sim.now());
     let ttl = held.ttl().get().as_millis();
-    request.description = Some(Description::new(format!("web#step:3600000:{ttl}:{ttl}:1 1 1")));
+    request.description = Some(Description::new(format!("web#step:3600000:{ttl}:{ttl}:1:0 1 1")));
     request.mode = if held.is_shared() { LockMode::Shared } else { LockMode::Exclusive };
 
     let extend =

@@ -127,3 +127,37 @@ fn force_frees_no_key_whose_validity_nobody_has_stored() {
     assert!(matches!(result, Err(RevokeError::UnknownValidity { .. })), "{result:?}");
     assert_eq!(world.holders("a"), 3);
 }
+
+#[test]
+fn no_command_is_advised_that_would_stop_a_live_reader() {
+    let world = World::new(3);
+    let [dead, live] = [(); 2].map(|()| world.client());
+    let read = |client: &Client| {
+        world.within(SECOND, client.locks.lock("a").shared().takeover_delay(HOUR).acquire())
+    };
+    read(&dead).unwrap().let_expire();
+    let guard = read(&live).unwrap();
+    world.sim.advance(60 * SECOND);
+
+    let advises = || {
+        let readers = world.within(SECOND, live.locks.look("a")).unwrap().readers();
+        readers.iter().filter_map(Holding::why).any(|why| why.contains("--force"))
+    };
+    assert!(!advises());
+    world.within(SECOND, guard.release()).unwrap();
+    assert!(advises());
+}
+
+#[test]
+fn token_does_not_match_a_later_holder_without_fencing() {
+    let world = World::new(3);
+    let fenced = world.client();
+    let earlier = world.acquire(&fenced, "a", SECOND);
+    let unfenced = world.client_with(|builder| builder.fencing(false));
+    world.within(SECOND, earlier.release()).unwrap();
+    let _guard = world.within(SECOND, unfenced.locks.lock("a").takeover_delay(HOUR).acquire()).unwrap();
+
+    let counter = look(&world, &unfenced).token.unwrap();
+    let result = world.within(SECOND, unfenced.locks.force_revoke_token("a", counter));
+    assert!(matches!(result, Err(RevokeError::OtherHolder { .. })), "{result:?}");
+}

@@ -83,6 +83,20 @@ fn job_that_tries_once_runs_although_two_old_stray_keys_block_its_lock() {
 }
 
 #[test]
+fn next_job_removes_a_tombstone_that_a_forced_revocation_has_missed() {
+    let world = World::new(3);
+    let [holder, operator] = [(); 2].map(|()| world.client());
+    after_long_step(&world, holder.locks.lock("a")).let_expire();
+    operator.links[0].set_for(Op::Release, Fault::refuse());
+    world.within(HOUR, operator.locks.force_revoke("a")).unwrap();
+    assert_eq!(world.holders("a"), 1);
+
+    world.sim.advance(10 * SECOND);
+    assert!(run_job(&world));
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
 fn writer_removes_the_entry_of_a_reader() {
     let world = World::new(3);
     let client = world.client();

@@ -49,7 +49,7 @@ missed! {
     mixed ["Revoke"]: revoke_seen 500;
     mixed ["Revoke", "Partition"]: revoke_keeps_out 1_000;
     mixed ["ForceRevoke"]: revoke_wait 100;
-    mixed ["LongDelays"]: stray_removal 40 stray_round 300;
+    mixed ["LongDelays"]: stray_removal 40 stray_round 3_000;
     mixed ["Alias"]: distinct_servers 100;
     mixed ["ChangeSet", "ForgetOne"]: late_admission_in_change 200;
     mixed ["Shared"]: reader_exclusion 100 reader_expiry 100 reader_release 100;

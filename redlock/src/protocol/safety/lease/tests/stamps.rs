@@ -27,6 +27,7 @@ fn after_long_round(terms: Terms, longest: u64) -> (LeaseMachine, Option<StampKi
 #[test]
 fn ordinary_lock_has_no_stamp() {
     assert_eq!(first_stamp(PLAIN), None);
+    assert_eq!(first_stamp(Terms { takeover_delay: 20 * SECOND, ..PLAIN }), None);
     assert_eq!(first_stamp(Terms { ttl: PLAIN.max_ttl, ..PLAIN }), None);
     assert_eq!(next_kind(&mut delivered(Terms { at_least: Some(20 * SECOND), ..PLAIN }), 0), None);
 }
@@ -35,8 +36,14 @@ fn ordinary_lock_has_no_stamp() {
 fn stamp_has_the_times_of_its_request_and_the_tokens_of_its_holder() {
     let terms = Terms { takeover_delay: 50 * SECOND, ..PLAIN };
     let kind = StampKind::TakeoverDelay;
-    let expected =
-        Stamp { kind, key_time: MINUTE.get(), ttl: 10 * SECOND, max_validity: 30 * SECOND, tokens: 3 };
+    let expected = Stamp {
+        kind,
+        key_time: MINUTE.get(),
+        ttl: 10 * SECOND,
+        max_validity: 30 * SECOND,
+        tokens: 3,
+        wall_age: Duration::ZERO,
+    };
     assert_eq!(first_stamp(terms), Some(expected));
 
     let mut lease = after(terms, &[Event::Offer { hold: 0 }, Event::Begin(terms), Event::Deliver]);
@@ -47,7 +54,7 @@ fn stamp_has_the_times_of_its_request_and_the_tokens_of_its_holder() {
 fn stamp_bounds_a_validity_that_no_reader_could_guess() {
     let short_max = Ttl::from_const(5 * SECOND);
     for (ttl, max_ttl) in [(MINUTE, MINUTE), (MINUTE, PLAIN.max_ttl), (PLAIN.ttl, short_max)] {
-        let stamp = first_stamp(Terms { ttl, max_ttl, ..PLAIN }).unwrap();
+        let stamp = first_stamp(Terms { ttl, max_ttl, max_validity: max_ttl, ..PLAIN }).unwrap();
         assert_eq!((stamp.kind, stamp.max_validity), (StampKind::Ttl, ttl.get()));
     }
 
