@@ -57,7 +57,7 @@ fn reason(holding: &Holding, source: &LockSource) -> Value {
         HoldReason::AbandonedStep => ("abandoned_step", None, None),
         HoldReason::NotRenewed { since, .. } => ("not_renewed", Some(*since), None),
         HoldReason::TakeoverDelay { since, .. } => ("takeover_delay", Some(*since), None),
-        HoldReason::Revoked { holder, .. } => ("revoked", None, holder.as_ref()),
+        HoldReason::Revoked { holder, .. } => ("revoked", None, holder.as_deref()),
         _ => ("live", None, None),
     };
     json!({

@@ -260,7 +260,7 @@ fn command_that_status_prints_has_the_options_that_select_the_nodes() {
 
     let sandbox = Sandbox::new();
     let file = sandbox.write("my locks.toml", &crate::support::config(&fleet.urls(), ""));
-    let status = finish(redlock(&["status", "--config", file.to_str().unwrap(), "a"]));
+    let status = finish(redlock(["status", "--config", file.to_str().unwrap(), "a"]));
     let advice = shlex::split(status.stdout.split('`').nth(1).unwrap()).unwrap();
 
     let words: Vec<_> = advice.iter().skip(1).map(String::as_str).collect();

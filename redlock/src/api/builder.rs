@@ -359,7 +359,6 @@ impl LocksBuilder {
     /// Limits the time for which a holder relies on one renewal. The default is
     /// [`max_ttl`](Self::max_ttl). Set it if you have raised that only for a takeover delay or a minimum
     /// hold time, because [`force_revoke`](crate::Locks::force_revoke) must wait for this long.
-    #[must_use]
     pub fn max_validity(mut self, max: crate::Ttl) -> Self {
         self.settings.max_validity = Some(max);
         self

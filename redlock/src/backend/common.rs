@@ -27,7 +27,7 @@ pub(crate) mod diagnosis;
 pub(crate) mod dial;
 pub(crate) mod dispatch;
 pub(crate) mod endpoint;
-pub(crate) mod failure;
+pub(crate) mod fault;
 pub(crate) mod findings;
 #[cfg(test)]
 #[cfg(feature = "_server")]

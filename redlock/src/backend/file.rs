@@ -91,7 +91,7 @@ use rustix::io::Errno;
 pub use config::FileConfig;
 
 use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::rules::{Decision, Record, Rules};
 use crate::backend::common::watchers::Watchers;
@@ -222,7 +222,7 @@ impl FileNode {
             None => None,
         };
 
-        let failed = |failure: Failure| failure.to_error(&self.address);
+        let failed = |failure: Fault| failure.to_error(&self.address);
         let give_up_at = deadline.unwrap_or_else(|| self.env.now().saturating_add(self.timeout));
         let mut pause = FIRST_PAUSE;
 
@@ -438,7 +438,7 @@ impl Node for FileNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let failed = |failure: Failure| failure.to_error(&self.address);
+            let failed = |failure: Fault| failure.to_error(&self.address);
             let Some(directory) = self.opening.for_query().await.map_err(failed)? else {
                 return Ok(Identity::default());
             };
@@ -509,7 +509,7 @@ impl Node for FileNode {
 
     fn list(self: Arc<Self>) -> NodeFuture<NamePage> {
         Box::pin(async move {
-            let failed = |failure: Failure| failure.to_error(&self.address);
+            let failed = |failure: Fault| failure.to_error(&self.address);
             if self.opening.is_unused().await.map_err(failed)? {
                 return Ok(NamePage::new(Vec::new(), None));
             }
@@ -560,7 +560,7 @@ impl Node for FileNode {
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let failed = |failure: Failure| failure.to_error(&self.address);
+            let failed = |failure: Fault| failure.to_error(&self.address);
             self.opening.for_query().await.map_err(failed)?;
 
             let lifetime = self.opening.root().lifetime().map_err(failed)?;

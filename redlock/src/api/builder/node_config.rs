@@ -343,7 +343,7 @@ impl NodeConfig {
             }
             #[cfg(all(feature = "file", windows))]
             Self::File(config) => {
-                let failure = crate::backend::common::failure::Failure::unix_only("a directory of locks");
+                let failure = crate::backend::common::fault::Fault::unix_only("a directory of locks");
                 return Err(BuildError::Misconfigured {
                     nodes: vec![failure.to_error(&config.address().into())],
                 });

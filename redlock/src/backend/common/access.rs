@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::failure::Failure;
+use super::fault::Fault;
 use super::login::Login;
 use super::tls_files::TlsFiles;
 use super::typos::is_ensemble;
@@ -78,7 +78,7 @@ impl Access {
     }
 
     /// Suggests `likely_scheme` in the error message. Use it when a server has not replied.
-    pub(crate) fn advise_scheme(&self, mut failure: Failure) -> Failure {
+    pub(crate) fn advise_scheme(&self, mut failure: Fault) -> Fault {
         let Some(scheme) = self.likely_scheme else { return failure };
 
         let advice = if is_ensemble(scheme) {
@@ -92,7 +92,7 @@ impl Access {
             )
         };
 
-        failure.detail += &format!(" (no password was sent; {advice})");
+        failure.remark(&format!(" (no password was sent; {advice})"));
         failure
     }
 

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt as _, join_all};
 
 use super::dial::Dialer;
 use super::endpoint::Endpoint;
-use super::failure::Failure;
+use super::fault::Fault;
 use crate::compact::boxed;
 use crate::env::lock;
 use crate::node::{Code, Finding, NodeErrorKind, Severity};
@@ -36,9 +36,9 @@ pub(crate) struct Wording {
 
 impl Wording {
     /// The error for a node whose addresses `first` and `second` lead to different stores.
-    pub(crate) fn conflict(&self, first: &dyn Display, second: &dyn Display) -> Failure {
+    pub(crate) fn conflict(&self, first: &dyn Display, second: &dyn Display) -> Fault {
         let detail = format!("{}; {}", self.describe_conflict(first, second), self.remedy);
-        Failure::new(NodeErrorKind::Foreign, detail)
+        Fault::not_applied(NodeErrorKind::Foreign, detail)
     }
 
     fn describe_conflict(&self, first: &dyn Display, second: &dyn Display) -> String {

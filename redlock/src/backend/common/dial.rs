@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 
 use super::access::Access;
 use super::endpoint::Endpoint;
-use super::failure::{Failure, io_cause, io_message};
+use super::fault::{Fault, io_cause, io_message};
 use super::task::{Connect, Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
@@ -100,7 +100,7 @@ impl Dialer {
 
     /// Runs one step of connecting within the connect timeout. `name` describes the step in the
     /// timeout's error message.
-    pub(crate) fn timed<'a, T, E: From<Failure>>(
+    pub(crate) fn timed<'a, T, E: From<Fault>>(
         &'a self,
         name: &str,
         work: impl Future<Output = Result<T, E>> + Send + 'a,
@@ -109,7 +109,7 @@ impl Dialer {
     }
 
     /// Like [`timed`](Self::timed), but allows `factor` times the connect timeout.
-    pub(crate) fn timed_long<'a, T, E: From<Failure>>(
+    pub(crate) fn timed_long<'a, T, E: From<Fault>>(
         &'a self,
         factor: u32,
         name: &str,
@@ -120,27 +120,27 @@ impl Dialer {
 
     /// Like [`timed_long`](Self::timed_long), for steps that can time out for reasons other than an
     /// unresponsive server. `explain` adjusts the timeout error accordingly.
-    pub(crate) fn timed_or<'a, T, E: From<Failure>>(
+    pub(crate) fn timed_or<'a, T, E: From<Fault>>(
         &'a self,
         factor: u32,
         name: &str,
         work: impl Future<Output = Result<T, E>> + Send + 'a,
-        explain: fn(Failure) -> Failure,
+        explain: fn(Fault) -> Fault,
     ) -> impl Future<Output = Result<T, E>> {
         let timeout = self.access.connect_timeout.saturating_mul(factor);
         let work: Timed<'a, _> = within(&*self.env, timeout, work);
         async move { work.await.unwrap_or_else(|| Err(explain(self.on_timeout(timeout, factor, name)).into())) }
     }
 
-    fn on_timeout(&self, timeout: Duration, factor: u32, step: &str) -> Failure {
+    fn on_timeout(&self, timeout: Duration, factor: u32, step: &str) -> Fault {
         self.timeouts.fetch_add(1, Ordering::Relaxed);
         let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
         let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
-        Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
+        Fault::not_applied(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
     }
 
     /// Connects, with TLS if that is configured. Also returns the address that was reached.
-    pub(crate) async fn open(&self, server: &Endpoint) -> Result<(Stream, SocketAddr), Failure> {
+    pub(crate) async fn open(&self, server: &Endpoint) -> Result<(Stream, SocketAddr), Fault> {
         self.open_at(server, self.resolve(server).await?).await
     }
 
@@ -149,14 +149,14 @@ impl Dialer {
         &'a self,
         server: &'a Endpoint,
         addresses: Vec<SocketAddr>,
-    ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Failure>> {
+    ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Fault>> {
         Box::pin(
             async move { self.retry_without_resumption(&|| self.open_once(server, addresses.clone())).await },
         )
     }
 
     /// Runs `connect`, and repeats it once if the server has rejected a resumed TLS session.
-    pub(crate) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Failure> {
+    pub(crate) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Fault> {
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
             return tls.retry_without_resumption(connect).await;
@@ -169,7 +169,7 @@ impl Dialer {
         &'a self,
         #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "no TLS"))] server: &'a Endpoint,
         addresses: Vec<SocketAddr>,
-    ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Failure>> {
+    ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Fault>> {
         Box::pin(async move {
             let (stream, peer) = self.open_tcp(addresses).await?;
 
@@ -201,7 +201,7 @@ impl Dialer {
     pub(crate) fn open_tcp(
         &self,
         mut addresses: Vec<SocketAddr>,
-    ) -> BoxFuture<'_, Result<(TcpStream, SocketAddr), Failure>> {
+    ) -> BoxFuture<'_, Result<(TcpStream, SocketAddr), Fault>> {
         Box::pin(async move {
             let count = addresses.len().max(1);
             addresses.rotate_left(self.timeouts.load(Ordering::Relaxed) % count);
@@ -219,7 +219,7 @@ impl Dialer {
         &self,
         addresses: Vec<SocketAddr>,
         delay: Duration,
-    ) -> Result<(TcpStream, SocketAddr), Failure> {
+    ) -> Result<(TcpStream, SocketAddr), Fault> {
         let mut untried = addresses.into_iter();
         let mut attempts = FuturesUnordered::new();
         let mut errors = Vec::new();
@@ -258,13 +258,13 @@ impl Dialer {
     }
 
     #[cfg(unix)]
-    pub(crate) async fn open_unix(&self, path: &std::path::Path) -> Result<Stream, Failure> {
+    pub(crate) async fn open_unix(&self, path: &std::path::Path) -> Result<Stream, Fault> {
         let failed = |error: io::Error| match error.kind() {
-            io::ErrorKind::PermissionDenied => Failure::new(
+            io::ErrorKind::PermissionDenied => Fault::not_applied(
                 NodeErrorKind::Denied,
                 "permission denied; this user must be able to write to the socket",
             ),
-            _ => Failure::of_io(&error),
+            _ => Fault::of_io(&error),
         };
         let connecting =
             async { tokio::net::UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
@@ -275,7 +275,7 @@ impl Dialer {
 /// Whether the server reacts to a new connection, either by replying to `request` or by refusing or
 /// closing the connection. A server that is merely slow does not react.
 #[cfg(any(feature = "redis", feature = "memcached"))]
-pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8]) -> bool {
+pub(crate) async fn gets_reaction(opened: Result<Stream, Fault>, request: &[u8]) -> bool {
     match opened {
         Ok(stream) => {
             let _ = plain_text::expect_reply(stream, request).await;
@@ -292,13 +292,13 @@ async fn connect(address: SocketAddr) -> io::Result<(TcpStream, SocketAddr)> {
 }
 
 /// Combines the connection errors of all addresses into one failure.
-fn connect_failure(errors: &[io::Error]) -> Failure {
+fn connect_failure(errors: &[io::Error]) -> Fault {
     let mut reasons: Vec<_> = errors.iter().map(io_message).collect();
     reasons.dedup();
     let detail = reasons.join(", ");
 
     let causes: Vec<_> = errors.iter().map(connect_cause).collect();
-    Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::of_addresses(&causes))
+    Fault::not_applied(NodeErrorKind::Unreachable, detail).with_cause(Cause::of_addresses(&causes))
 }
 
 fn connect_cause(error: &io::Error) -> Cause {
@@ -308,7 +308,7 @@ fn connect_cause(error: &io::Error) -> Cause {
     }
 }
 
-fn no_contact(failure: Failure) -> Failure {
+fn no_contact(failure: Fault) -> Fault {
     failure.with_cause(Cause::NoContact)
 }
 

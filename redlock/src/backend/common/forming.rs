@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::failure::Failure;
+use super::fault::Fault;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
@@ -19,13 +19,13 @@ pub(crate) struct Forming {
 impl Forming {
     /// Returns the error for a store whose setup still looks unfinished. The error is transient for
     /// `MAX_FORMING`, and permanent afterwards.
-    pub(crate) fn failure(&mut self, detail: String, now: Instant) -> Failure {
+    pub(crate) fn failure(&mut self, detail: String, now: Instant) -> Fault {
         let since = *self.since.get_or_insert(now);
         if now.saturating_since(since) < MAX_FORMING {
-            return Failure::new(NodeErrorKind::NotReady, detail);
+            return Fault::not_applied(NodeErrorKind::NotReady, detail);
         }
 
-        Failure::new(NodeErrorKind::Unsupported, detail)
+        Fault::not_applied(NodeErrorKind::Unsupported, detail)
             .about(&format!("still unfinished after {MAX_FORMING:?}"))
     }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::failure::Failure;
+use super::fault::Fault;
 use crate::node::{Cause, NodeErrorKind};
 
 /// Substrings of the errors that rustls reports when the server replies in plain text.
@@ -61,9 +61,9 @@ const REJECTIONS: &[(&[&str], &str)] = &[
 ];
 
 /// Explains why a handshake failed, and what to do.
-pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
+pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Fault {
     let has_any = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
-    let failure = |reason: &str| Failure::new(kind, reason).about("TLS failed");
+    let failure = |reason: &str| Fault::not_applied(kind, reason).about("TLS failed");
 
     // The names of some alerts contain those of this client's own errors, so they come first.
     if let Some((_, meaning)) = REJECTIONS.iter().find(|(parts, _)| has_any(parts)) {
@@ -89,12 +89,12 @@ pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
 }
 
 /// Adds a hint to a handshake timeout that the server may not speak TLS.
-pub(crate) fn may_lack_tls(timeout: Failure) -> Failure {
+pub(crate) fn may_lack_tls(timeout: Fault) -> Fault {
     timeout.with_tls_question("does the server speak TLS?")
 }
 
 /// Classifies an error on a TLS stream. rustls reports a rejected handshake as `InvalidData`.
-pub(crate) fn of_io(error: &io::Error) -> Failure {
+pub(crate) fn of_io(error: &io::Error) -> Fault {
     let kind = match error.kind() {
         io::ErrorKind::InvalidData => NodeErrorKind::Tls,
         _ => NodeErrorKind::Unreachable,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use super::credentials::Provider;
-use super::failure::io_cause;
+use super::fault::io_cause;
 use super::small_file;
 use crate::env::lock;
 use crate::node::Cause;

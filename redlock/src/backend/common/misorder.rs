@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 /// The fault to inject into one reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum Slip {
     None,
     Lose,
     Repeat,
@@ -14,22 +14,22 @@ pub(crate) enum Fault {
 }
 
 /// Faults for the first replies of a stream.
-pub(crate) fn faults() -> impl Strategy<Value = Vec<Fault>> {
-    let fault = prop::sample::select(&[Fault::Lose, Fault::Repeat, Fault::Swap][..]);
-    vec(prop_oneof![3 => Just(Fault::None), 1 => fault], 0..12)
+pub(crate) fn faults() -> impl Strategy<Value = Vec<Slip>> {
+    let fault = prop::sample::select(&[Slip::Lose, Slip::Repeat, Slip::Swap][..]);
+    vec(prop_oneof![3 => Just(Slip::None), 1 => fault], 0..12)
 }
 
-pub(crate) fn misorder<T: Clone>(replies: Vec<T>, faults: &[Fault]) -> Vec<T> {
+pub(crate) fn misorder<T: Clone>(replies: Vec<T>, faults: &[Slip]) -> Vec<T> {
     let mut stream = Vec::new();
     let mut swapped = None;
 
-    for (reply, fault) in replies.into_iter().zip(faults.iter().chain(std::iter::repeat(&Fault::None))) {
+    for (reply, fault) in replies.into_iter().zip(faults.iter().chain(std::iter::repeat(&Slip::None))) {
         let overtaken = swapped.take();
         match fault {
-            Fault::None => stream.push(reply),
-            Fault::Lose => {}
-            Fault::Repeat => stream.extend([reply.clone(), reply]),
-            Fault::Swap => swapped = Some(reply),
+            Slip::None => stream.push(reply),
+            Slip::Lose => {}
+            Slip::Repeat => stream.extend([reply.clone(), reply]),
+            Slip::Swap => swapped = Some(reply),
         }
         stream.extend(overtaken);
     }

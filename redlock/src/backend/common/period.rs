@@ -1,15 +1,15 @@
 //! Helpers for the stores that keep period records as text.
 
-use super::failure::Failure;
+use super::fault::Fault;
 use crate::env::Env;
 use crate::node::{NodeErrorKind, PeriodRecord};
 
 /// Parses the record stored at `key`. A damaged record is an error, so that it never makes a job
 /// look due.
-pub(crate) fn parse(key: impl AsRef<[u8]>, stored: &[u8]) -> Result<PeriodRecord, Failure> {
+pub(crate) fn parse(key: impl AsRef<[u8]>, stored: &[u8]) -> Result<PeriodRecord, Fault> {
     PeriodRecord::parse(stored).ok_or_else(|| {
         let key = String::from_utf8_lossy(key.as_ref());
-        Failure::new(NodeErrorKind::WrongType, format!("{key} is not a valid period record; delete it"))
+        Fault::not_applied(NodeErrorKind::WrongType, format!("{key} is not a valid period record; delete it"))
     })
 }
 

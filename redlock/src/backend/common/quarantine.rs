@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::TryFutureExt as _;
 
-use super::failure::Failure;
+use super::fault::Fault;
 use crate::env::{Env, lock};
 use crate::id::Instant;
 use crate::node::{
@@ -94,7 +94,7 @@ impl Quarantine {
 
     /// Fails during the quarantine, when a lock that is missing from the store may still have a
     /// holder.
-    pub(crate) fn validate_vacancy(&self) -> Result<(), Failure> {
+    pub(crate) fn validate_vacancy(&self) -> Result<(), Fault> {
         let Some(left) = self.left() else { return Ok(()) };
 
         let seconds = left.as_millis().div_ceil(1_000);
@@ -105,7 +105,7 @@ impl Quarantine {
         if self.needs_old_id {
             detail += "; if no client takes locks, run `redlock wait` to end the quarantine";
         }
-        Err(Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::Quarantined))
+        Err(Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(Cause::Quarantined))
     }
 }
 

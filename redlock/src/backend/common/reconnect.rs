@@ -11,7 +11,7 @@ use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
 use super::dial::Dialer;
-use super::failure::Failure;
+use super::fault::Fault;
 use super::task::within;
 use crate::node::{Cause, NodeError, NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
@@ -33,7 +33,7 @@ pub(crate) enum ConnectionState<S> {
     /// The connection is set up, with this session.
     Connected(Arc<S>),
     /// The last attempt failed, or the connection ended. Further attempts follow.
-    Disconnected(Failure),
+    Disconnected(Fault),
 }
 
 impl<S> ConnectionState<S> {
@@ -79,7 +79,8 @@ impl<S> Connectivity<S> {
                 matches!(state, ConnectionState::Disconnected(failure) if failure.cause.has_refusal());
             if is_outdated {
                 let detail = "the server has returned, and the connection is being set up";
-                *state = ConnectionState::Disconnected(Failure::new(NodeErrorKind::Unreachable, detail));
+                *state =
+                    ConnectionState::Disconnected(Fault::not_applied(NodeErrorKind::Unreachable, detail));
             }
             is_outdated
         });
@@ -90,7 +91,7 @@ impl<S> Connectivity<S> {
     pub(crate) async fn wait_for(
         &self,
         is_wanted: impl FnMut(&ConnectionState<S>) -> bool,
-    ) -> Result<Arc<S>, Failure> {
+    ) -> Result<Arc<S>, Fault> {
         match self.state.subscribe().wait_for(is_wanted).await.as_deref() {
             Ok(ConnectionState::Connected(session)) => Ok(Arc::clone(session)),
             Ok(ConnectionState::Disconnected(failure)) => Err(failure.clone()),
@@ -100,7 +101,7 @@ impl<S> Connectivity<S> {
     }
 
     /// Returns the session, or the failure. Waits only for the first attempt to connect.
-    pub(crate) async fn first(&self) -> Result<Arc<S>, Failure> {
+    pub(crate) async fn first(&self) -> Result<Arc<S>, Fault> {
         self.wait_for(|state| !matches!(state, ConnectionState::Connecting)).await
     }
 
@@ -207,13 +208,13 @@ impl Control {
 }
 
 /// The error for a request that arrives before the first connection attempt has finished.
-pub(crate) fn not_yet() -> Failure {
-    Failure::new(NodeErrorKind::Unreachable, "the first attempt is under way")
+pub(crate) fn not_yet() -> Fault {
+    Fault::not_applied(NodeErrorKind::Unreachable, "the first attempt is under way")
 }
 
 /// Reconnects forever, with backoff. Each call to `connection` runs one connection until it ends,
 /// and returns the reason.
-pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
+pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Fault>>(
     dialer: &Dialer,
     telemetry: &Link,
     state: &Connectivity<S>,
@@ -229,7 +230,7 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
         let ended = env.now();
         let lasted = ended.saturating_since(started);
 
-        telemetry.failed(&failure.detail);
+        telemetry.failed(&failure.to_string());
         let was_connected = state.now().session().is_some();
         let allows_early_attempt = may_be_restarting(&failure);
         state.set(ConnectionState::Disconnected(failure));
@@ -265,14 +266,14 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
 
 /// Runs a connection. If it ends with [`Cause::Unmatched`], immediately runs a second one to
 /// confirm the result.
-pub(crate) async fn confirm_unmatched<F: Future<Output = Failure>>(connection: impl Fn() -> F) -> Failure {
+pub(crate) async fn confirm_unmatched<F: Future<Output = Fault>>(connection: impl Fn() -> F) -> Fault {
     let failure = connection().await;
     if failure.cause == Cause::Unmatched { connection().await } else { failure }
 }
 
 /// Whether a server restart could cause this failure. Early attempts do not help with other
 /// failures, such as a wrong password.
-fn may_be_restarting(failure: &Failure) -> bool {
+fn may_be_restarting(failure: &Fault) -> bool {
     matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected | NodeErrorKind::NotReady)
 }
 

@@ -22,7 +22,7 @@ use futures::future::OptionFuture;
 use tokio::sync::Notify;
 
 use super::access::Access;
-use super::failure::Failure;
+use super::fault::Fault;
 use super::task::within;
 use crate::env::{Env, lock};
 use crate::id::{Instant, Ttl, millis_up};
@@ -80,7 +80,7 @@ impl Ttls {
     /// Fails if the connection has been silent for longer than `ttl` by itself would excuse.
     /// `replies` returns the number of replies that the connection has received.
     #[inline]
-    pub(crate) fn validate_silence(&self, ttl: Ttl, replies: impl FnOnce() -> u64) -> Result<(), Failure> {
+    pub(crate) fn validate_silence(&self, ttl: Ttl, replies: impl FnOnce() -> u64) -> Result<(), Fault> {
         let millis = self.excused_millis.load(Ordering::Relaxed);
         if millis == 0 {
             return Ok(());
@@ -158,7 +158,7 @@ impl Ttls {
 /// `ping` sends a request and waits for its reply, and fails if the connection has ended.
 /// `ping_anew` opens a new connection, and returns whether it gets a reply or is refused.
 pub(crate) async fn until_silent<
-    F: Future<Output = Result<(), Failure>> + Send,
+    F: Future<Output = Result<(), Fault>> + Send,
     N: Future<Output = bool> + Send,
 >(
     env: &dyn Env,
@@ -167,7 +167,7 @@ pub(crate) async fn until_silent<
     has_waiting: impl Fn() -> bool,
     replies: impl Fn() -> u64,
     (ping, ping_anew): (impl Fn() -> F, impl Fn() -> N),
-) -> Failure {
+) -> Fault {
     let limit = access.reply_timeout(MIN_SILENCE);
     let mut idle = 0;
 
@@ -213,8 +213,8 @@ pub(crate) async fn until_silent<
     }
 }
 
-fn no_reply(silence: Duration) -> Failure {
-    Failure::new(NodeErrorKind::Unreachable, format!("no reply to any request within {silence:?}"))
+fn no_reply(silence: Duration) -> Fault {
+    Fault::not_applied(NodeErrorKind::Unreachable, format!("no reply to any request within {silence:?}"))
         .with_cause(Cause::Silent)
 }
 

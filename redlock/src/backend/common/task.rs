@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt as _, select};
 use tokio::sync::oneshot;
 
-use super::failure::Failure;
+use super::fault::Fault;
 use crate::env::Env;
 use crate::id::Instant;
 
 /// Starts one attempt to connect.
-pub(crate) type Connect<'a, T> = &'a (dyn Fn() -> BoxFuture<'a, Result<T, Failure>> + Sync);
+pub(crate) type Connect<'a, T> = &'a (dyn Fn() -> BoxFuture<'a, Result<T, Fault>> + Sync);
 
 /// A background task that ends when this is dropped.
 #[derive(Debug)]

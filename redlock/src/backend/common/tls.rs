@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
 use super::endpoint::Endpoint;
-use super::failure::{Failure, lacks_descriptors};
+use super::fault::{Fault, lacks_descriptors};
 use super::task::Connect;
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
 use super::{handshake, small_file, typos};
@@ -152,11 +152,11 @@ impl Tls {
     /// An OpenSSL server that asks for client certificates but has no session cache aborts every
     /// resumption, and rustls would offer the same session again. This also affects clients without
     /// a certificate, for example with `tls-auth-clients optional`.
-    pub(super) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Failure> {
+    pub(super) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Fault> {
         let may_resume = !self.is_resumption_rejected.load(Ordering::Relaxed);
 
         match connect().await {
-            Err(failure) if may_resume && failure.detail.contains(REJECTED_RESUMPTION) => {}
+            Err(failure) if may_resume && failure.detail().contains(REJECTED_RESUMPTION) => {}
             result => return result,
         }
 
@@ -178,8 +178,9 @@ pub(crate) async fn handshake(
     config: Arc<ClientConfig>,
     host: &str,
     stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, Failure> {
-    let name = server_name(host).map_err(|problem| Failure::new(NodeErrorKind::Tls, problem.to_string()))?;
+) -> Result<TlsStream<TcpStream>, Fault> {
+    let name =
+        server_name(host).map_err(|problem| Fault::not_applied(NodeErrorKind::Tls, problem.to_string()))?;
     Box::pin(TlsConnector::from(config).connect(name, stream)).await.map_err(|error| handshake::of_io(&error))
 }
 

@@ -104,7 +104,7 @@ impl Admission {
     pub(super) fn stray_reason(&self, index: usize) -> Option<String> {
         let survey = self.survey.borrow();
         let Agreement::Agreed { members, strays } = &survey.agreement else { return None };
-        strays.contains(&index).then(|| self.left_out(index, members[0]).detail)
+        strays.contains(&index).then(|| self.left_out(index, members[0]).fault.to_string())
     }
 
     /// Connects to an address. Fails unless it leads to the agreed cluster.
@@ -170,7 +170,7 @@ impl Admission {
         let survey = self.survey.borrow();
         if let Agreement::Conflict { first, second } = survey.agreement {
             let conflict = WORDING.conflict(&self.endpoints[first], &self.endpoints[second]);
-            return Some(Err(Failure::new(conflict.kind, conflict.detail)));
+            return Some(Err(Failure::not_applied(conflict.kind, conflict.to_string())));
         }
 
         let address = &survey.addresses[index];

@@ -14,8 +14,8 @@ use super::socket::Socket;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure as DialFailure;
-use crate::node::NodeErrorKind;
+use crate::backend::common::fault::Fault;
+use crate::node::{Effect, NodeErrorKind};
 
 /// The interval of HTTP/2 pings. They close a dead socket that has been replaced but still carries
 /// the watch stream. Requests need faster detection than these pings can give, because etcd closes
@@ -72,13 +72,12 @@ pub(super) async fn log_in(
         Ok(client) => return Ok(client),
         Err(failure) => failure,
     };
-    if !matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Tls) {
+    if !matches!(failure.fault.kind, NodeErrorKind::Denied | NodeErrorKind::Tls) {
         return Err(failure);
     }
 
     // The dialer manages passwords and certificates, so it must learn that they were refused.
-    let refusal =
-        DialFailure::new(failure.kind, failure.detail).with_cause(failure.cause).of_login(credentials);
+    let refusal = failure.fault.with_effect(Effect::None).of_login(credentials);
     Err(Failure { try_elsewhere: failure.try_elsewhere, ..dialer.on_failure(refusal).into() })
 }
 
@@ -113,7 +112,7 @@ pub(super) async fn open(
 
             let (socket, stream) = Socket::wrap(stream.boxed(), address);
             sender.send_replace(Some(socket));
-            Ok::<_, DialFailure>(TokioIo::new(stream))
+            Ok::<_, Fault>(TokioIo::new(stream))
         }
     });
 

@@ -16,9 +16,7 @@ use crate::backend::common::diagnosis;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::common::version_numbers;
 use crate::id::Instant;
-use crate::node::{
-    Code, Effect, Examination, Expiring, Finding, Identity, NodeErrorKind, unreachable_advice,
-};
+use crate::node::{Code, Examination, Expiring, Finding, Identity, NodeErrorKind, unreachable_advice};
 
 /// The oldest version that is accepted.
 const MIN_VERSION: (u32, u32) = (3, 4);
@@ -138,7 +136,7 @@ impl EtcdState {
             match self.status(until).await {
                 Ok(_) => examination.round_trips.push(self.env.now().saturating_since(sent)),
                 // A member that replied late has reported a different cluster than the first one.
-                Err(failure) if failure.kind == NodeErrorKind::Foreign => return Err(failure),
+                Err(failure) if failure.fault.kind == NodeErrorKind::Foreign => return Err(failure),
                 Err(_) => {}
             }
         }
@@ -227,8 +225,8 @@ impl EtcdState {
                 "check its connection to the other members",
             ),
             Err(failure) => (
-                format!("its member {address} does not answer: {}", failure.detail),
-                unreachable_advice(failure.cause),
+                format!("its member {address} does not answer: {}", failure.fault),
+                unreachable_advice(failure.fault.cause),
             ),
         };
         Some(Code::MemberDown.warning(what).with_advice(advice))
@@ -261,7 +259,7 @@ impl EtcdState {
                 async move { client.kv_client().get(prefix, Some(options)).await }
             };
             let Err(failure) = self.ensemble.call(until, request).await else { continue };
-            if failure.kind != NodeErrorKind::Denied {
+            if failure.fault.kind != NodeErrorKind::Denied {
                 return unreadable("the permissions of this user", &failure);
             }
 
@@ -309,7 +307,7 @@ fn supported(version: &str) -> Result<String> {
         Some(numbers) if numbers >= MIN_VERSION => Ok(version.to_owned()),
         _ => {
             let detail = format!("the server is etcd {version}; 3.4 or later is needed");
-            Err(Failure { effect: Effect::None, ..Failure::new(NodeErrorKind::Unsupported, detail) })
+            Err(Failure::not_applied(NodeErrorKind::Unsupported, detail))
         }
     }
 }
@@ -354,7 +352,7 @@ fn size_finding(status: &StatusResponse) -> Finding {
 }
 
 fn unreadable(what: &str, failure: &Failure) -> Finding {
-    Finding::unreadable(what, &failure.detail)
+    Finding::unreadable(what, &failure.fault.to_string())
 }
 
 #[cfg(test)]
@@ -368,7 +366,7 @@ mod tests {
             assert_eq!(supported(version).unwrap(), version);
         }
         for version in ["3.3.27", "2.3.8", "", "x"] {
-            assert_eq!(supported(version).unwrap_err().kind, NodeErrorKind::Unsupported);
+            assert_eq!(supported(version).unwrap_err().fault.kind, NodeErrorKind::Unsupported);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::Error;
 
-use crate::backend::common::failure::Failure as DialFailure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::within;
 use crate::env::Env;
 use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
@@ -28,14 +28,11 @@ pub(super) enum Doubt {
     Certificate,
 }
 
-/// The reason why a request failed. It becomes a [`NodeError`] once the node's address is added.
+/// The fault of a request, and what the client can do about it.
 #[derive(Debug, Clone)]
 pub(super) struct Failure {
-    pub(super) kind: NodeErrorKind,
-    /// Whether the etcd request that failed may have changed anything.
-    pub(super) effect: Effect,
-    pub(super) cause: Cause,
-    pub(super) detail: String,
+    /// Its effect is that of the etcd request that failed.
+    pub(super) fault: Fault,
     /// Whether the request referred to a lease that does not exist.
     pub(super) is_lease_gone: bool,
     /// Whether the request may succeed on another member.
@@ -45,21 +42,18 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Creates a failure that had no effect, and is not worth retrying on another member.
-    pub(super) fn new(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self {
-            kind,
-            effect: Effect::None,
-            cause: Cause::of_kind(kind),
-            detail: detail.into(),
-            is_lease_gone: false,
-            try_elsewhere: false,
-            log_in_again: false,
-        }
+    /// Creates a failure that is not worth retrying on another member.
+    pub(super) fn of_fault(fault: Fault) -> Self {
+        Self { fault, is_lease_gone: false, try_elsewhere: false, log_in_again: false }
+    }
+
+    /// The same, for a request that had no effect.
+    pub(super) fn not_applied(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
+        Self::of_fault(Fault::not_applied(kind, detail))
     }
 
     pub(super) fn with_cause(self, cause: Cause) -> Self {
-        Self { cause, ..self }
+        Self { fault: self.fault.with_cause(cause), ..self }
     }
 
     pub(super) fn try_elsewhere(self) -> Self {
@@ -68,27 +62,27 @@ impl Failure {
 
     /// Marks that this request, or an earlier one, may have changed something.
     pub(super) fn with_unknown_effect(self) -> Self {
-        Self { effect: Effect::Unknown, ..self }
+        Self { fault: self.fault.with_effect(Effect::Unknown), ..self }
     }
 
     /// Creates a failure that another member may not have, such as a failed or broken connection.
     pub(super) fn unreachable(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self::new(kind, detail).try_elsewhere()
+        Self::not_applied(kind, detail).try_elsewhere()
     }
 
     /// Creates the failure for a malformed reply.
     pub(super) fn unexpected(what: &str) -> Self {
         let detail = format!("the reply is malformed: {what}; is this etcd, 3.4 or later?");
-        Self::new(NodeErrorKind::Protocol, detail).with_unknown_effect()
+        Self::not_applied(NodeErrorKind::Protocol, detail).with_unknown_effect()
     }
 
     /// Marks the failure as having no effect, for a step whose effect does not matter.
     pub(super) fn harmless(self) -> Self {
-        Self { effect: Effect::None, ..self }
+        Self { fault: self.fault.with_effect(Effect::None), ..self }
     }
 
     pub(super) fn into_error(self, node: &Arc<str>) -> NodeError {
-        NodeError::new(node, self.kind, self.effect, self.detail).with_cause(self.cause)
+        self.fault.to_error(node)
     }
 
     /// Classifies an error from the etcd client.
@@ -113,14 +107,14 @@ impl Failure {
     }
 }
 
-impl From<DialFailure> for Failure {
-    fn from(failure: DialFailure) -> Self {
+impl From<Fault> for Failure {
+    fn from(failure: Fault) -> Self {
         let failure = if failure.kind == NodeErrorKind::Unreachable {
             failure.about("cannot connect")
         } else {
             failure
         };
-        Self::unreachable(failure.kind, failure.detail).with_cause(failure.cause)
+        Self::of_fault(failure).try_elsewhere()
     }
 }
 
@@ -138,7 +132,7 @@ pub(super) async fn reply_within<T>(
 
 /// Finds a failure to connect in the error's source chain. If there is one, the request was never
 /// sent.
-pub(super) fn dial_failure(error: &Error) -> Option<&DialFailure> {
+pub(super) fn dial_failure(error: &Error) -> Option<&Fault> {
     let outer: &(dyn std::error::Error + 'static) = match error {
         Error::GRpcStatus(status) => status,
         Error::TransportError(error) => error,
@@ -227,7 +221,7 @@ fn of_member(message: &str) -> Failure {
 /// A failure that quotes etcd's message. The advice may be empty.
 fn refusal(kind: NodeErrorKind, message: &str, advice: &str) -> Failure {
     let separator = if advice.is_empty() { "" } else { "; " };
-    Failure::new(kind, format!("etcd refuses: {message}{separator}{advice}"))
+    Failure::not_applied(kind, format!("etcd refuses: {message}{separator}{advice}"))
 }
 
 fn contains_any(text: &str, parts: &[&str]) -> bool {
@@ -319,7 +313,7 @@ mod tests {
         ] {
             let failure = of_server(message);
             assert_eq!(
-                (failure.kind, failure.effect, failure.try_elsewhere),
+                (failure.fault.kind, failure.fault.effect, failure.try_elsewhere),
                 (kind, effect, try_elsewhere),
                 "{message}"
             );

@@ -87,7 +87,7 @@ impl Member {
     pub(super) fn has_replied(&self) -> bool {
         let latest = &self.state.borrow().latest;
         latest.as_ref().is_some_and(|failure| {
-            matches!(failure.kind, NodeErrorKind::NotReady | NodeErrorKind::Overloaded)
+            matches!(failure.fault.kind, NodeErrorKind::NotReady | NodeErrorKind::Overloaded)
         })
     }
 
@@ -97,7 +97,7 @@ impl Member {
         let state = self.state.borrow();
         let Some(failure) = &state.latest else { return false };
 
-        let was_away = matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected);
+        let was_away = matches!(failure.fault.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected);
         was_away && self.env.now() >= state.failed_at.saturating_add(EARLY_PAUSE)
     }
 
@@ -134,7 +134,7 @@ impl Member {
         }
 
         let confirmed = Box::pin(dialer.confirm(&self.server, &[socket.peer])).await;
-        confirmed.map_err(|failure| Failure::unreachable(failure.kind, failure.detail).harmless())
+        confirmed.map_err(|failure| Failure::unreachable(failure.kind, failure.to_string()).harmless())
     }
 
     /// Logs in again, unless that was done after `since`.

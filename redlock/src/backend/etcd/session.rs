@@ -109,10 +109,11 @@ impl Session {
 
     fn classify(&self, error: &Error) -> Failure {
         let failure = Failure::of(error, self.monitor.transport.doubt());
-        if failure.kind == NodeErrorKind::Disconnected
+        if failure.fault.kind == NodeErrorKind::Disconnected
             && let Some(silence) = self.socket().and_then(|socket| socket.failure())
         {
-            return Failure { detail: silence.detail, cause: silence.cause, ..failure };
+            let fault = failure.fault.with_detail(silence.to_string()).with_cause(silence.cause);
+            return Failure { fault, ..failure };
         }
         failure
     }

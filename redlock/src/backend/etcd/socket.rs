@@ -14,7 +14,7 @@ use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-use crate::backend::common::failure::Failure as DialFailure;
+use crate::backend::common::fault::Fault;
 
 /// The handle of one socket.
 pub(super) struct Socket {
@@ -28,7 +28,7 @@ pub(super) struct Socket {
 enum State {
     Open,
     /// This client has aborted the socket for the given reason.
-    Failed(DialFailure),
+    Failed(Fault),
     /// The channel has dropped the socket.
     Closed,
 }
@@ -56,13 +56,13 @@ impl Socket {
     }
 
     /// Fails all requests on the socket. The channel opens another one for the next request.
-    pub(super) fn fail(&self, reason: DialFailure) {
+    pub(super) fn fail(&self, reason: Fault) {
         self.state.send_replace(State::Failed(reason));
         self.waker.wake();
     }
 
     /// The reason that was given to [`fail`](Self::fail).
-    pub(super) fn failure(&self) -> Option<DialFailure> {
+    pub(super) fn failure(&self) -> Option<Fault> {
         match &*self.state.borrow() {
             State::Failed(reason) => Some(reason.clone()),
             State::Open | State::Closed => None,
@@ -80,7 +80,7 @@ impl<S: Unpin> SocketStream<S> {
     fn unless_failed(&mut self, context: &Context<'_>) -> io::Result<Pin<&mut S>> {
         self.socket.waker.register(context.waker());
         if !self.socket.is_open() {
-            // Do not wrap the `DialFailure` in this error. It would be mistaken for a failure to
+            // Do not wrap the `Fault` in this error. It would be mistaken for a failure to
             // connect, which implies that the request had no effect.
             return Err(io::ErrorKind::TimedOut.into());
         }

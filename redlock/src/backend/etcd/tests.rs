@@ -51,7 +51,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         work.revoke(&phantom.holder, fresh.lease.id, soon()).await.unwrap();
         let late = txn::create(&phantom.keys, None, &phantom.holder.owner, fresh.lease.id, None, None);
         let failure = work.txn(late, soon()).await.unwrap_err();
-        assert_eq!(failure.kind, NodeErrorKind::NotReady, "{failure:?}");
+        assert_eq!(failure.fault.kind, NodeErrorKind::NotReady, "{failure:?}");
         assert_eq!(work.read(&phantom.keys, soon()).await.unwrap().lock, None);
 
         // An unanswered acquire can no longer take effect once its release is reported as settled.
@@ -99,7 +99,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         match work.txn(late, soon()).await {
             Ok(reply) => assert!(matches!(txn::changed(&reply, None), Ok(Changed::Not(Some(_))))),
             // The late extension's lease has already been revoked.
-            Err(failure) => assert_eq!(failure.kind, NodeErrorKind::NotReady),
+            Err(failure) => assert_eq!(failure.fault.kind, NodeErrorKind::NotReady),
         }
         assert_eq!(work.read(&twice.keys, soon()).await.unwrap().lock.unwrap().lease, current.id);
 

@@ -458,7 +458,7 @@ pub(super) fn number(text: &[u8]) -> Result<u64> {
 
     let detail = "the key of its fencing counter (#redlock:aux:...) has an invalid value; delete that \
          key while nobody holds the lock";
-    Err(Failure::new(NodeErrorKind::WrongType, detail))
+    Err(Failure::not_applied(NodeErrorKind::WrongType, detail))
 }
 
 #[cfg(test)]
@@ -472,7 +472,7 @@ mod tests {
             assert_eq!(number(digits(more).as_bytes()).unwrap(), more);
         }
         for odd in ["", "7", "+000000000000007", "00000000000000007"] {
-            assert_eq!(number(odd.as_bytes()).unwrap_err().kind, NodeErrorKind::WrongType);
+            assert_eq!(number(odd.as_bytes()).unwrap_err().fault.kind, NodeErrorKind::WrongType);
         }
     }
 }

@@ -23,7 +23,7 @@ use super::failure::{Result, cannot};
 use super::file_system::FileSystem;
 use super::folder::Folder;
 use super::machine::{FOLDER, Machine, implied_offsets};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::NodeErrorKind;
 
 /// The names of the folders in a directory of locks.
@@ -225,7 +225,7 @@ fn require_comparable_offsets(root: &Folder, name: &Path, machine: &Machine) -> 
          or use another directory",
         folder.path.display()
     );
-    Err(Failure::new(NodeErrorKind::Foreign, problem))
+    Err(Fault::not_applied(NodeErrorKind::Foreign, problem))
 }
 
 /// Compares a folder of our kernel with our clock. The offsets take precedence, because the kernel
@@ -273,14 +273,14 @@ fn is_locked(root: &Folder, name: &Path, file_name: &str, access: OFlags) -> Res
     }
 }
 
-fn foreign(root: &Path, folder: &Path) -> Failure {
+fn foreign(root: &Path, folder: &Path) -> Fault {
     let problem = format!(
         "{} is in use by processes with another clock ({} is locked). They run in another time namespace \
          or on another machine, and cannot share locks with this one; use another directory",
         root.display(),
         root.join(folder).join("alive").display()
     );
-    Failure::new(NodeErrorKind::Foreign, problem)
+    Fault::not_applied(NodeErrorKind::Foreign, problem)
 }
 
 #[cfg(test)]
@@ -375,7 +375,7 @@ mod tests {
             for namespace in [7, 8] {
                 let failure = find_as(&root, &Machine::new("A".to_owned(), namespace)).err().unwrap();
                 assert_eq!(failure.kind, NodeErrorKind::Foreign);
-                assert!(failure.detail.contains("/proc/self/timens_offsets"), "{}", failure.detail);
+                assert!(failure.to_string().contains("/proc/self/timens_offsets"), "{}", failure.to_string());
             }
         };
 

@@ -33,7 +33,7 @@ use super::machine::Machine;
 use super::number_file::{NumberFile, read_number};
 use super::record::encode_number;
 use super::root::Root;
-use crate::backend::common::failure::{Failure, lacks_descriptors};
+use crate::backend::common::fault::{Fault, lacks_descriptors};
 use crate::env::Env;
 use crate::id::{FencingToken, Instant};
 use crate::node::NodeErrorKind;
@@ -111,7 +111,7 @@ impl OpenDirectory {
 
         let Some(root) = root.open(root.may_be_created)? else {
             let problem = "there is no such directory; the first client creates it";
-            return Err(Failure::new(NodeErrorKind::Unreachable, problem));
+            return Err(Fault::not_applied(NodeErrorKind::Unreachable, problem));
         };
         let file_system = FileSystem::of(&root, path)?;
         let stat = fstat(&root).map_err(cannot("inspect", path))?;
@@ -289,7 +289,7 @@ fn this_machine(path: &Path) -> Result<Machine> {
         }
 
         let problem = format!("cannot read this machine's boot id: {error}{}", boot_id_advice());
-        Failure::new(NodeErrorKind::Unsupported, problem)
+        Fault::not_applied(NodeErrorKind::Unsupported, problem)
     })
 }
 

@@ -5,65 +5,66 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::NodeErrorKind;
 
-pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
+pub(super) type Result<T, E = Fault> = std::result::Result<T, E>;
 
 /// The error for a file whose content this library did not write.
-pub(super) fn damaged(path: &Path, what: &str) -> Failure {
+pub(super) fn damaged(path: &Path, what: &str) -> Fault {
     let detail = format!(
         "{} is damaged: it is not {what}, and its lock is not granted to anybody; stop the programs that use the directory, \
          and remove the file",
         path.display()
     );
-    Failure::new(NodeErrorKind::WrongType, detail)
+    Fault::not_applied(NodeErrorKind::WrongType, detail)
 }
 
 /// The error for a symbolic link inside the directory.
-pub(super) fn link(path: &Path) -> Failure {
+pub(super) fn link(path: &Path) -> Fault {
     let detail = format!(
         "{} is a symbolic link, which is not followed in a directory of locks; remove it",
         path.display()
     );
-    Failure::new(NodeErrorKind::Unsupported, detail)
+    Fault::not_applied(NodeErrorKind::Unsupported, detail)
 }
 
 /// The error for root if the path to the directory leads through a user's symbolic link to a folder
 /// that this user does not own.
-pub(super) fn foreign_link(path: &Path, user: u32) -> Failure {
+pub(super) fn foreign_link(path: &Path, user: u32) -> Fault {
     let detail = format!(
         "{} leads through a symbolic link of user {user} to a folder that someone else owns, so root will \
          not use it; run this as that user, or give the real path",
         path.display()
     );
-    Failure::new(NodeErrorKind::Denied, detail)
+    Fault::not_applied(NodeErrorKind::Denied, detail)
 }
 
 /// Converts an OS error into a failure such as `cannot open /run/a/b: no space left on device`.
-pub(super) fn cannot(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Failure {
+pub(super) fn cannot(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Fault {
     let path: PathBuf = path.to_owned();
     move |errno| {
         let (kind, advice) = classify(errno);
         let error = io::Error::from(errno);
-        Failure::new(kind, format!("cannot {what} {}: {error}{advice}", path.display()))
+        Fault::not_applied(kind, format!("cannot {what} {}: {error}{advice}", path.display()))
     }
 }
 
 /// Like [`cannot`], for an [`io::Error`].
-pub(super) fn cannot_io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+pub(super) fn cannot_io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Fault {
     let path: PathBuf = path.to_owned();
     move |error| match Errno::from_io_error(&error) {
         Some(errno) => cannot(what, &path)(errno),
-        None => {
-            Failure::new(NodeErrorKind::Unreachable, format!("cannot {what} {}: {error}", path.display()))
-        }
+        None => Fault::not_applied(
+            NodeErrorKind::Unreachable,
+            format!("cannot {what} {}: {error}", path.display()),
+        ),
     }
 }
 
 /// Whether the failure may be due to a full file system. A read-only file system also matches,
 /// because it has the same error kind.
-pub(super) fn may_be_full(failure: &Failure) -> bool {
+pub(super) fn may_be_full(failure: &Fault) -> bool {
     failure.kind == NodeErrorKind::ReadOnly
 }
 

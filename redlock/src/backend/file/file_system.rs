@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use super::failure::{Result, cannot};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::{Code, Finding, NodeErrorKind};
 
 /// File systems that other machines may share. We cannot rely on those machines to share our
@@ -169,14 +169,14 @@ fn macos_network_name(type_name: &[u8], flags: u32) -> Option<String> {
     Some(name.escape_debug().to_string())
 }
 
-fn shared(root: &Path, file_system: &str) -> Failure {
+fn shared(root: &Path, file_system: &str) -> Fault {
     let problem = format!(
         "{} is on {file_system}, which other machines may share: file locks and clocks are not reliable there; \
          choose a directory on a disk of this machine{}",
         root.display(),
         if cfg!(target_os = "linux") { ", or under /run" } else { "" }
     );
-    Failure::new(NodeErrorKind::Unsupported, problem)
+    Fault::not_applied(NodeErrorKind::Unsupported, problem)
 }
 
 #[cfg(test)]

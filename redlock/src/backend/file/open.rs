@@ -13,7 +13,7 @@ use super::directory::{Access, Clocks, OpenDirectory};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
 use super::root::Root;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::quarantine::Quarantine;
 use crate::env::{Env, lock};
@@ -177,7 +177,7 @@ impl LazyDirectory {
 }
 
 /// Keeps the advice for an unreachable server from being given for a directory.
-fn of_directory(failure: Failure) -> Failure {
+fn of_directory(failure: Fault) -> Fault {
     if failure.kind != NodeErrorKind::Unreachable {
         return failure;
     }
@@ -185,6 +185,6 @@ fn of_directory(failure: Failure) -> Failure {
 }
 
 /// The error for work that cannot run because the node's threads have ended.
-pub(super) fn ended() -> Failure {
-    Failure::new(NodeErrorKind::Unreachable, "the threads of this node have ended")
+pub(super) fn ended() -> Fault {
+    Fault::not_applied(NodeErrorKind::Unreachable, "the threads of this node have ended")
 }

@@ -22,7 +22,7 @@ use super::directory::OpenDirectory;
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::folder::is_same_file;
 use super::name::Key;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::rules::Record;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
@@ -94,7 +94,7 @@ impl OpenDirectory {
                  time namespace",
                 path.display()
             );
-            return Err(Failure::new(NodeErrorKind::Clock, problem));
+            return Err(Fault::not_applied(NodeErrorKind::Clock, problem));
         }
         Ok(Found::Locked(Locked { file, path, record }))
     }

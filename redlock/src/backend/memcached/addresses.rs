@@ -11,7 +11,7 @@ use super::link::{ServerId, identify, read_identity};
 use super::shard::Shard;
 use crate::backend::common::addresses::{Wording, compare_all};
 use crate::backend::common::dial::shared_name;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::{Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::StoreIdentity;
 
@@ -25,7 +25,7 @@ impl StoreIdentity for ServerId {
 }
 
 /// The failure for an address whose connections have reached two different processes.
-pub(super) fn conflict(one: Process, other: Process) -> Failure {
+pub(super) fn conflict(one: Process, other: Process) -> Fault {
     let first = format!("one connection (pid {})", one.pid.min(other.pid));
     let second = format!("another (pid {})", one.pid.max(other.pid));
     WORDING.conflict(&first, &second)
@@ -38,7 +38,7 @@ pub(super) async fn require_one_behind_name(
     connection: &Connection,
     peer: SocketAddr,
     own: ServerId,
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     let own = &own;
     let others = shard.dialer.identify_others(&shard.server, peer, ready(()), |address| {
         Box::pin(async move { Some((address, try_identify(shard, address).await?.comparable_with(own))) })
@@ -49,7 +49,7 @@ pub(super) async fn require_one_behind_name(
     let current = read_identity(shard, connection).await?;
     if !current.is_some_and(|current| current.comparable_with(own) == *own) {
         let detail = "the server was flushed while the connection was being set up";
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+        return Err(Fault::not_applied(NodeErrorKind::NotReady, detail));
     }
 
     Err(shared_name(WORDING.stores, &shard.server, [peer, other]))

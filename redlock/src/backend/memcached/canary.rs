@@ -20,7 +20,7 @@ use super::failure::protocol_error;
 use super::keys;
 use super::link::{call, number};
 use super::shard::{Session, Shard};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::marker_text::Text;
 
 impl Session {
@@ -42,7 +42,7 @@ pub(super) async fn is_unflushed(
     shard: &Shard,
     connection: &Arc<Connection>,
     text: &Text,
-) -> Result<bool, Failure> {
+) -> Result<bool, Fault> {
     let unexpected = || protocol_error("its replies do not match the requests");
     let key = keys::canary(text.marker.incarnation);
     let exchange = call(shard, connection, Pipeline::default().peek(&key).stats()).await?;

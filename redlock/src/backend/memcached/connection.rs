@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::codec::{Command, Commands, Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
 use crate::backend::common::dial::Stream;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::Control;
 use crate::env::Env;
 use crate::id::Instant;
@@ -73,9 +73,9 @@ pub(super) enum Outcome {
     /// Every command of the pipeline has got its reply.
     Replied(Exchange),
     /// The request was not sent: the connection had ended before.
-    NotSent(Failure),
+    NotSent(Fault),
     /// The request may have been sent, and the connection ended without a reply.
-    Lost(Failure),
+    Lost(Fault),
 }
 
 /// The replies to a pipeline, in its order.
@@ -108,8 +108,8 @@ pub(super) fn pair() -> (Arc<Connection>, Inbox) {
     (Arc::new(connection), inbox)
 }
 
-fn ended() -> Failure {
-    Failure::new(NodeErrorKind::Unreachable, "the connection has ended")
+fn ended() -> Fault {
+    Fault::not_applied(NodeErrorKind::Unreachable, "the connection has ended")
 }
 
 impl Connection {
@@ -148,7 +148,7 @@ impl Connection {
 
 impl Inbox {
     /// Writes requests and reads replies until the connection ends; returns why it did.
-    pub(super) async fn serve(&mut self, stream: Stream, env: &dyn Env) -> Failure {
+    pub(super) async fn serve(&mut self, stream: Stream, env: &dyn Env) -> Fault {
         let (mut reader, mut writer) = stream.split();
         let mut decoder = Decoder::default();
         let mut input = vec![0; READ_BUFFER_BYTES];
@@ -208,7 +208,7 @@ impl Inbox {
     }
 
     /// Passes the decoded replies to their callers.
-    fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Failure> {
+    fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Fault> {
         while let Some(reply) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
             let command = self.next_command();
             reject_fatal_reply(&reply, command.map_or("", |command| command.name))?;
@@ -252,8 +252,8 @@ impl Inbox {
     }
 
     /// The failure for a reply that does not belong to the next command.
-    fn mismatch(&self) -> Failure {
-        if self.has_seen_id { Failure::reply_mismatch() } else { Failure::unmatched(failure::protocol_error) }
+    fn mismatch(&self) -> Fault {
+        if self.has_seen_id { Fault::reply_mismatch() } else { Fault::unmatched(failure::protocol_error) }
     }
 
     /// Returns whether a reply with this id can belong to the command. Also learns whether misses
@@ -280,7 +280,7 @@ impl Inbox {
     }
 
     /// Fails all pending requests, because the connection has ended.
-    pub(super) fn end(&mut self, why: &Failure) {
+    pub(super) fn end(&mut self, why: &Fault) {
         self.requests.close();
         for expected in self.expected.drain(..) {
             let _ = expected.sender.send(Outcome::Lost(why.clone()));
@@ -293,7 +293,7 @@ impl Inbox {
 }
 
 /// Fails if this reply to `command` must end the connection.
-fn reject_fatal_reply(reply: &Response, command: &str) -> Result<(), Failure> {
+fn reject_fatal_reply(reply: &Response, command: &str) -> Result<(), Fault> {
     match reply {
         // After this error, the server may misread the rest of the pipeline's data as commands.
         Response::Unsupported(text) => Err(failure::unsupported(text, command)),
@@ -322,7 +322,7 @@ mod tests {
     use proptest::test_runner::{RngSeed, TestRunner};
 
     use super::*;
-    use crate::backend::common::misorder::{Fault, faults, misorder};
+    use crate::backend::common::misorder::{Slip, faults, misorder};
     use crate::env::RealEnv;
 
     /// Builds the correct reply to a command. `number` is encoded in the item or statistic so that
@@ -382,7 +382,7 @@ mod tests {
                 decoder.feed(misorder(replies, &faults).concat().as_bytes());
                 let _ = inbox.deliver(&mut decoder, &env);
 
-                let count = faults.iter().filter(|fault| **fault != Fault::None).count();
+                let count = faults.iter().filter(|fault| **fault != Slip::None).count();
                 for (asked, outcome) in pipelines.iter().zip(outcomes) {
                     let Some(Outcome::Replied(exchange)) = outcome.now_or_never() else {
                         prop_assert!(count > 0);

@@ -8,7 +8,7 @@ use super::failure::protocol_error;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
 use super::{eviction, keys};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::{Code, Effect, Examination, Finding, Forecast, Hazard, Level, is_this_machine};
 
 type Stats = [(String, String)];
@@ -22,7 +22,7 @@ const ITEM_SIZES: [usize; 3] = [16, 40, 70];
 const OTHER_DESCRIPTORS: u64 = 5;
 
 impl Shard {
-    pub(super) async fn examine(&self, session: &Session) -> Result<Examination, Failure> {
+    pub(super) async fn examine(&self, session: &Session) -> Result<Examination, Fault> {
         let mut round_trips = Vec::new();
         for _ in 0..3 {
             let exchange = call(self, &session.connection, Pipeline::default().get(keys::TOP)).await?;
@@ -59,7 +59,7 @@ impl Shard {
 
     /// Whether the server is out of memory. The test sends a `cas` for a missing key, which stores
     /// nothing, but makes the server allocate an item first.
-    async fn is_full(&self, session: &Session) -> Result<bool, Failure> {
+    async fn is_full(&self, session: &Session) -> Result<bool, Fault> {
         let mut pipeline = Pipeline::default();
         for size in ITEM_SIZES {
             pipeline = pipeline.swap(keys::UNUSED, &"0".repeat(size), 1, 1);

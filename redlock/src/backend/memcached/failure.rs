@@ -3,7 +3,7 @@
 use std::io;
 
 use super::codec::SETTINGS;
-use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::fault::{Fault, io_message};
 use crate::backend::common::handshake;
 use crate::node::{Cause, NodeErrorKind};
 
@@ -13,7 +13,7 @@ const HINT: &str =
 
 /// Classifies an I/O error on an open connection. It may be a TLS error, because rustls can report
 /// a rejected certificate after the handshake.
-pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
+pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Fault {
     match error.kind() {
         io::ErrorKind::InvalidData => handshake::of_io(error),
         _ => closed(&io_message(error), has_replied),
@@ -22,13 +22,16 @@ pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
 
 /// The failure for a connection that the server closed. If that happens before the first reply, the
 /// server may not be memcached.
-pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
+pub(super) fn closed(why: &str, has_replied: bool) -> Fault {
     if has_replied {
-        return Failure::new(NodeErrorKind::Unreachable, format!("the server closed the connection ({why})"));
+        return Fault::not_applied(
+            NodeErrorKind::Unreachable,
+            format!("the server closed the connection ({why})"),
+        );
     }
 
     let detail = format!("the server closed the connection before it answered anything ({why})");
-    Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
+    Fault::not_applied(NodeErrorKind::Unreachable, detail).with_tls_question(
         "is it restarting, or is it a proxy with no backend or with missing commands (such as twemproxy)? \
          Otherwise, is it memcached 1.6 or later (memcached://, or memcacheds:// for TLS), and do both \
          sides agree on TLS?",
@@ -37,30 +40,33 @@ pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
 
 /// Adds a hint about TLS to the timeout of the first command. A TLS server mistakes that command
 /// for an incomplete handshake, and waits for more.
-pub(super) fn may_need_tls(timeout: Failure) -> Failure {
+pub(super) fn may_need_tls(timeout: Fault) -> Fault {
     timeout.with_tls_question("do both sides agree on TLS?")
 }
 
 /// The failure for a server that is reachable but does not behave like memcached.
-pub(super) fn protocol_error(why: &str) -> Failure {
+pub(super) fn protocol_error(why: &str) -> Fault {
     let detail = format!("the server does not speak memcached's protocol here: {why}");
-    Failure::new(NodeErrorKind::Protocol, detail).with_tls_question(HINT)
+    Fault::not_applied(NodeErrorKind::Protocol, detail).with_tls_question(HINT)
 }
 
 /// Refines a failure to connect. A plain-text reply on a TLS port can also mean that the server is
 /// at its connection limit.
-pub(super) fn of_dial(failure: Failure) -> Failure {
+pub(super) fn of_dial(failure: Fault) -> Fault {
     if failure.cause != Cause::PlainText {
         return failure;
     }
-    Failure::new(NodeErrorKind::Unreachable, format!("{failure}, or has too many open connections"))
+    Fault::not_applied(NodeErrorKind::Unreachable, format!("{failure}, or has too many open connections"))
         .with_cause(failure.cause)
 }
 
 /// The failure for a `SERVER_ERROR` in reply to a read. Either the server has no memory for the
 /// reply, or a proxy cannot reach its backend.
-pub(super) fn cannot_read(text: &str) -> Failure {
-    Failure::new(NodeErrorKind::NotReady, format!("the server cannot serve a read now: {}", printable(text)))
+pub(super) fn cannot_read(text: &str) -> Fault {
+    Fault::not_applied(
+        NodeErrorKind::NotReady,
+        format!("the server cannot serve a read now: {}", printable(text)),
+    )
 }
 
 fn printable(text: &str) -> String {
@@ -68,12 +74,12 @@ fn printable(text: &str) -> String {
 }
 
 /// The failure for a command that the server rejected. `text` is the server's error line.
-pub(super) fn unsupported(text: &str, command: &str) -> Failure {
+pub(super) fn unsupported(text: &str, command: &str) -> Fault {
     let text = printable(text);
     let (kind, detail) = match text.as_str() {
         "CLIENT_ERROR unauthenticated" => {
             let detail = "the server requires a user and a password, and none is given";
-            return Failure::new(NodeErrorKind::Denied, detail).with_cause(Cause::LoginRequired);
+            return Fault::not_applied(NodeErrorKind::Denied, detail).with_cause(Cause::LoginRequired);
         }
         "CLIENT_ERROR authentication failure" => {
             (NodeErrorKind::Denied, "the server refuses the user or the password".to_owned())
@@ -94,5 +100,5 @@ pub(super) fn unsupported(text: &str, command: &str) -> Failure {
         ),
         _ => (NodeErrorKind::Protocol, format!("the server refused a command: {text}")),
     };
-    Failure::new(kind, detail)
+    Fault::not_applied(kind, detail)
 }

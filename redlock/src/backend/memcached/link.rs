@@ -17,7 +17,7 @@ use super::{addresses, canary, eviction, keys};
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::switches::{Route, Watched};
 use crate::backend::common::dial::{Stream, gets_reaction};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
@@ -36,15 +36,15 @@ const MAX_FIRST_READINGS: u32 = 3;
 /// Why a connection ended.
 enum End {
     /// The connection broke, or the server cannot be used.
-    Failed(Failure),
+    Failed(Fault),
     /// Another connection to this server process is needed, either for a first reading of its clock
     /// (see [`super::clock`]), or to confirm that the address does not also lead to other
     /// processes.
     NewProcess(Process),
 }
 
-impl From<Failure> for End {
-    fn from(failure: Failure) -> Self {
+impl From<Fault> for End {
+    fn from(failure: Fault) -> Self {
         Self::Failed(failure)
     }
 }
@@ -56,13 +56,13 @@ pub(super) async fn keep(shard: Arc<Shard>) {
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.
-async fn connect(shard: &Arc<Shard>) -> Failure {
+async fn connect(shard: &Arc<Shard>) -> Fault {
     let Err(failure) = try_connect(shard).await;
     let failure = shard.dialer.on_failure(failure);
     if shard.config.is_sharded() { failure.about(&shard.server.to_string()) } else { failure }
 }
 
-async fn try_connect(shard: &Arc<Shard>) -> Result<!, Failure> {
+async fn try_connect(shard: &Arc<Shard>) -> Result<!, Fault> {
     let credentials = credentials(shard).await?;
     let mut addresses = shard.dialer.resolve(&shard.server).await?;
     let mut met = None;
@@ -83,7 +83,7 @@ async fn try_connect(shard: &Arc<Shard>) -> Result<!, Failure> {
     }
 }
 
-async fn credentials(shard: &Shard) -> Result<Option<Credentials>, Failure> {
+async fn credentials(shard: &Shard) -> Result<Option<Credentials>, Fault> {
     shard.dialer.credentials(&shard.config.server.access.login, &shard.server.to_string()).await
 }
 
@@ -116,7 +116,7 @@ async fn serve(shard: &Arc<Shard>, stream: Stream, attempt: Attempt<'_>) -> End 
             }
             failure.clone()
         }
-        End::NewProcess(_) => Failure::new(NodeErrorKind::Unreachable, "another connection is opened"),
+        End::NewProcess(_) => Fault::not_applied(NodeErrorKind::Unreachable, "another connection is opened"),
     };
     inbox.end(&failure);
     end
@@ -157,7 +157,7 @@ struct OpenRoute<'a> {
 }
 
 impl Route for OpenRoute<'_> {
-    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Failure>> {
+    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Fault>> {
         Box::pin(async {
             // Do not look the host name up again, because holders may follow a name that has moved.
             let Some(found) = identify(self.shard, vec![self.peer]).await? else { return Ok(false) };
@@ -178,7 +178,7 @@ impl Route for OpenRoute<'_> {
 
 /// Whether the addresses lead to this process. Two containers can have the same pid and start time,
 /// so the random id is compared too if the server has one.
-async fn is_same_server(shard: &Shard, addresses: Vec<SocketAddr>, own: &ServerId) -> Result<bool, Failure> {
+async fn is_same_server(shard: &Shard, addresses: Vec<SocketAddr>, own: &ServerId) -> Result<bool, Fault> {
     let Some(found) = identify(shard, addresses).await? else { return Ok(false) };
     Ok(found.comparable_with(own) == *own)
 }
@@ -200,7 +200,7 @@ impl ServerId {
 }
 
 /// Identifies the server over a new connection. Returns `None` if it does not reply like memcached.
-pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Result<Option<ServerId>, Failure> {
+pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Result<Option<ServerId>, Fault> {
     let credentials = credentials(shard).await?;
     let (stream, _) = shard.dialer.open_at(&shard.server, addresses).await?;
     let (connection, mut inbox) = connection::pair();
@@ -215,10 +215,7 @@ pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Resul
 }
 
 /// Like [`identify`], on a connection that is logged in.
-pub(super) async fn read_identity(
-    shard: &Shard,
-    connection: &Connection,
-) -> Result<Option<ServerId>, Failure> {
+pub(super) async fn read_identity(shard: &Shard, connection: &Connection) -> Result<Option<ServerId>, Fault> {
     let read = call(shard, connection, Pipeline::default().stats().settings().get(keys::ID));
     let read = shard.dialer.timed("the read of its identity", read).await?;
     let [Response::Stats(stats), Response::Stats(settings), stored] = read.replies.as_slice() else {
@@ -233,7 +230,7 @@ async fn log_in(
     shard: &Shard,
     connection: &Connection,
     credentials: Option<&Credentials>,
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     let Some(credentials) = credentials else { return Ok(()) };
 
     let pipeline = Pipeline::default().log_in(credentials.user(), &credentials.password);
@@ -259,7 +256,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     if shard.config.is_guarded() && field(settings, "proxy_enabled") == Some("yes") {
         let detail = "this is memcached's built-in proxy, which hides restarts of the servers behind it; \
              connect to those servers directly, or turn the restart guard off if a lost lock does no harm";
-        return Err(Failure::new(NodeErrorKind::Unsupported, detail).into());
+        return Err(Fault::not_applied(NodeErrorKind::Unsupported, detail).into());
     }
 
     shard.dialer.verify_process(&shard.server, attempt.peer, incarnation_of(process)).await?;
@@ -325,7 +322,7 @@ fn update_clock(
             "it took {round_trip:.1?} to report its time, which is too slow to read its clock to \
              within half a second"
         );
-        return Err(Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent).into());
+        return Err(Fault::not_applied(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent).into());
     }
 
     shard.clock().begin(process, shown, exchange.sent, exchange.received);
@@ -352,8 +349,8 @@ struct ServerInfo {
 }
 
 /// Checks that the server can be a node.
-fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) -> Result<ServerInfo, Failure> {
-    let unsupported = |detail: &str| Err(Failure::new(NodeErrorKind::Unsupported, detail));
+fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) -> Result<ServerInfo, Fault> {
+    let unsupported = |detail: &str| Err(Fault::not_applied(NodeErrorKind::Unsupported, detail));
     let version = field(stats, "version").ok_or_else(|| protocol_error("it does not report its version"))?;
     let Some(numbers) = version::numbers(version).filter(|&numbers| numbers >= (1, 6, 0)) else {
         let version: String = version.chars().take(40).collect();
@@ -393,7 +390,7 @@ async fn read_marker(
     connection: &Arc<Connection>,
     process: Process,
     quirks: Quirks,
-) -> Result<(Marker, Option<String>), Failure> {
+) -> Result<(Marker, Option<String>), Fault> {
     if !shard.config.is_guarded() {
         return Ok((Marker::Unguarded, None));
     }
@@ -414,7 +411,7 @@ async fn read_marker(
     if text.is_some_and(marker_text::is_of_a_later_version) {
         let detail =
             "its marker (#redlock:marker) was written by a later version of this library; update this client";
-        return Err(Failure::new(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
+        return Err(Fault::not_applied(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
     }
 
     let Some(text) = text.and_then(marker_text::parse) else {
@@ -445,7 +442,7 @@ pub(super) async fn call(
     shard: &Shard,
     connection: &Connection,
     pipeline: Pipeline,
-) -> Result<Exchange, Failure> {
+) -> Result<Exchange, Fault> {
     match connection.call(pipeline, &*shard.env).await {
         Outcome::Replied(exchange) => Ok(exchange),
         Outcome::NotSent(failure) | Outcome::Lost(failure) => Err(failure),
@@ -454,7 +451,7 @@ pub(super) async fn call(
 
 /// Watches the connection for silence, and handles control requests. Returns the reason once the
 /// connection must be closed.
-async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
+async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Fault {
     let mut silence = std::pin::pin!(until_silent(
         &*shard.env,
         &shard.config.server.access,
@@ -471,7 +468,7 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         };
         if request == ControlRequest::Close {
             let detail = "the connection was closed after a malformed reply";
-            return Failure::new(NodeErrorKind::Protocol, detail);
+            return Fault::not_applied(NodeErrorKind::Protocol, detail);
         }
 
         if let Err(failure) = refresh_session(shard, connection).await {
@@ -481,9 +478,9 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
 }
 
 /// Reads the marker again, and publishes it in a new session on the same connection.
-async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<(), Failure> {
+async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<(), Fault> {
     let Some(old) = shard.state.now().session().cloned() else {
-        return Err(Failure::new(NodeErrorKind::NotReady, "the connection was not in use"));
+        return Err(Fault::not_applied(NodeErrorKind::NotReady, "the connection was not in use"));
     };
 
     let (marker, id) =
@@ -494,14 +491,14 @@ async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<
 }
 
 /// Checks that the server still replies, and takes a reading of its clock.
-pub(super) async fn ping(shard: &Shard, connection: &Connection) -> Result<(), Failure> {
+pub(super) async fn ping(shard: &Shard, connection: &Connection) -> Result<(), Fault> {
     let exchange = call(shard, connection, Pipeline::default().stats()).await?;
     let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Ok(()) };
     let Some(shown) = number(stats, "time") else { return Ok(()) };
 
     if shard.clock().is_ahead_of(shown, exchange.sent) {
         let detail = "the server's clock has fallen behind, so the client is reconnecting to read it again";
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+        return Err(Fault::not_applied(NodeErrorKind::NotReady, detail));
     }
 
     shard.note_time(shown, &exchange);

@@ -7,7 +7,7 @@ use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::keys;
 use super::shard::Shard;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::period::parse;
 use crate::node::{Effect, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest};
 
@@ -46,6 +46,6 @@ impl Shard {
         }
 
         let detail = "other clients keep changing the period record";
-        Err(Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.node))
+        Err(Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.node))
     }
 }

@@ -148,9 +148,9 @@ impl Shard {
     pub(super) async fn run(&self, session: &Session, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         match session.connection.call(pipeline, &*self.env).await {
             Outcome::Replied(exchange) => Ok(exchange),
-            Outcome::NotSent(why) => Err(self.not_connected(&why.detail).with_cause(why.cause)),
+            Outcome::NotSent(why) => Err(self.not_connected(&why.to_string()).with_cause(why.cause)),
             Outcome::Lost(why) => {
-                let detail = format!("the connection ended before the reply: {}", why.detail);
+                let detail = format!("the connection ended before the reply: {}", why);
                 Err(NodeError::maybe_applied(&self.node, NodeErrorKind::Disconnected, detail)
                     .with_cause(why.cause))
             }

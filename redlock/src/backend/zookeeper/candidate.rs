@@ -14,7 +14,7 @@ use super::opening::{Marker, create_marker, timed_set_up};
 use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::credentials::Credentials;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::env::lock;
 
 pub(super) struct Candidate {
@@ -73,7 +73,7 @@ impl Opener {
         &self,
         shared: &ZooKeeperState,
         session: &Session,
-    ) -> Result<(Option<Marker>, EnsembleIdentity), Failure> {
+    ) -> Result<(Option<Marker>, EnsembleIdentity), Fault> {
         let identity = EnsembleIdentity::read(&session.client, &shared.tree);
         if shared.config.for_reader {
             return Ok((None, identity.await?));

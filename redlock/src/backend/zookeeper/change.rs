@@ -15,7 +15,7 @@ use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
 use super::swept::Swept;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::node::fence::{keep_for, next_counter};
@@ -273,7 +273,7 @@ impl Attempt<'_> {
         match result.map_err(Error::from) {
             Ok(results) => shared.saw_results(&results, sent),
             Err(error) if is_conflict(&error) => return Ok(Written::Conflict),
-            Err(error) => return Err(Failure::from(error).to_error(&shared.address)),
+            Err(error) => return Err(Fault::from(error).to_error(&shared.address)),
         }
 
         if let Some((_, value)) = top {

@@ -10,7 +10,7 @@ use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::{NameState, found};
 use super::state::ZooKeeperState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// The parent znode of a name that looks like a lock or waiter znode.
@@ -40,7 +40,7 @@ pub(super) fn refusal(shared: &ZooKeeperState, paths: &NamePaths, seen: &NameSta
 }
 
 /// Like [`refusal`], but checks the prefix's own folders before they are created.
-pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
+pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> Result<(), Fault> {
     for (above, folder) in shared.tree.folders_like_locks() {
         let parent = found(client.get_data(&above).await)?;
         let is_below_name = parent.is_some_and(|(data, _)| Counter::parse(&data).is_some());
@@ -52,7 +52,7 @@ pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> R
             None => is_below_name,
         };
         if clashes {
-            return Err(Failure::new(NodeErrorKind::Unsupported, explain(&folder)));
+            return Err(Fault::not_applied(NodeErrorKind::Unsupported, explain(&folder)));
         }
     }
     Ok(())

@@ -8,25 +8,25 @@ use super::four_letter_words::{Load, TIMEOUT, load_on, speaks_other_protocol};
 use super::state::ZooKeeperState;
 use crate::backend::common::dial::{Dialer, Stream};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::backend::common::fault::{Fault, permanent_kind};
 use crate::backend::common::task::within;
 use crate::node::{Cause, NodeErrorKind};
 
 const LIMIT_QUESTION: &str = "does this machine have more connections to it than maxClientCnxns allows?";
 
 pub(super) struct Diagnosis {
-    pub(super) failure: Failure,
+    pub(super) failure: Fault,
     /// Whether a limit of connections can explain the failure.
     pub(super) may_be_full: bool,
 }
 
-impl From<Failure> for Diagnosis {
-    fn from(mut failure: Failure) -> Self {
+impl From<Fault> for Diagnosis {
+    fn from(mut failure: Fault) -> Self {
         // A member at its connection limit resets each new connection. On a busy machine, the reset
         // can arrive before `connect` returns.
         let may_be_full = failure.cause == Cause::Reset;
         if may_be_full {
-            failure.detail += &format!("; {LIMIT_QUESTION}");
+            failure.remark(&format!("; {LIMIT_QUESTION}"));
         }
 
         Self { failure, may_be_full }
@@ -51,7 +51,7 @@ pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>)
     let failures = || diagnoses.iter().map(|diagnosis| &diagnosis.failure);
 
     // The members' own failures are more precise than the error of the client library.
-    let reported = Failure::from(Error::NoHosts);
+    let reported = Fault::from(Error::NoHosts);
     let is_any_not_ready = failures().any(|failure| failure.kind == NodeErrorKind::NotReady);
     let kind = match permanent_kind(failures().map(|failure| failure.kind)) {
         Some(permanent) => permanent,
@@ -61,7 +61,7 @@ pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>)
 
     let members = shared.config.server.endpoints.iter().zip(failures());
     let reasons: Vec<_> = members.map(|(member, failure)| format!("{member}: {failure}")).collect();
-    let failure = Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; ")));
+    let failure = Fault::not_applied(kind, format!("{} ({})", reported, reasons.join("; ")));
     Diagnosis {
         failure: failure.with_cause(Cause::of_members(failures().map(|failure| failure.cause))),
         may_be_full: diagnoses.iter().any(|diagnosis| diagnosis.may_be_full),
@@ -86,7 +86,7 @@ async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Dia
 
     let no_session = |reason: &str, cause| {
         let detail = format!("it accepts connections but grants no session; {reason}");
-        Failure::new(NodeErrorKind::NotReady, detail).with_cause(cause)
+        Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(cause)
     };
     let failure = match load {
         Load::NoLeader => {
@@ -107,15 +107,15 @@ async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Dia
     Diagnosis { failure, may_be_full: true }
 }
 
-async fn explain_timeout(dialer: &Dialer, member: &Endpoint) -> Failure {
+async fn explain_timeout(dialer: &Dialer, member: &Endpoint) -> Fault {
     if !dialer.was_accepted() && speaks_other_protocol(dialer, member).await {
         let detail = "it replies in another protocol; is it ZooKeeper, or does it need another scheme such as redis://?";
-        return Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::SchemeInDoubt);
+        return Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(Cause::SchemeInDoubt);
     }
 
     let timeout = dialer.access.connect_timeout;
     let detail = format!("no reply within {timeout:?} (connectTimeout) during the request for a session");
-    Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
+    Fault::not_applied(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
 }
 
 /// Opens a connection, including the TLS handshake if TLS is configured.
@@ -137,7 +137,7 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<Stream, Diagnosis> 
 
         let was_closed = failure.kind != NodeErrorKind::Tls && failure.cause.is_reaction();
         if was_closed {
-            failure.detail += &format!(" Or {LIMIT_QUESTION}");
+            failure.remark(&format!("; {LIMIT_QUESTION}"));
         }
         if was_closed && !dialer.was_accepted() {
             failure.kind = NodeErrorKind::Tls;
@@ -174,7 +174,7 @@ mod tests {
             tokio::net::TcpStream::from_std(stream).unwrap().set_zero_linger().unwrap();
 
             let Diagnosis { failure, may_be_full } = diagnosis.await;
-            assert!(may_be_full && failure.detail.contains(LIMIT_QUESTION), "{failure}");
+            assert!(may_be_full && failure.to_string().contains(LIMIT_QUESTION), "{failure}");
             assert_eq!(failure.cause, Cause::Reset);
         }
     }

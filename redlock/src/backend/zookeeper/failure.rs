@@ -2,7 +2,7 @@
 
 use zookeeper_client::Error;
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::{Effect, NodeErrorKind};
 
 /// The advice for `AuthFailed`, which the client library returns for both a refused login and a
@@ -14,7 +14,7 @@ pub(super) const LOGIN_REQUIRED: &str = "the server requires a kind of login tha
 /// ZooKeeper's error `EPHEMERALONLOCALSESSION`, for which the client library has no variant.
 pub(super) const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 
-impl From<Error> for Failure {
+impl From<Error> for Fault {
     /// Errors with which the server rejects a request are classified as having no effect.
     fn from(error: Error) -> Self {
         use NodeErrorKind as Kind;
@@ -42,7 +42,7 @@ impl From<Error> for Failure {
             Error::Unimplemented | Error::MarshallingError => {
                 let detail =
                     format!("the server does not support a request ({error}); 3.5 or later is needed");
-                return Self::new(Kind::Unsupported, detail);
+                return Self::not_applied(Kind::Unsupported, detail);
             }
             Error::UnexpectedErrorCode(EPHEMERAL_ON_LOCAL_SESSION) => (
                 Kind::Unsupported,
@@ -62,11 +62,11 @@ impl From<Error> for Failure {
             }
             error => {
                 let detail = format!("unexpected reply: {error}");
-                return Self::new(Kind::Protocol, detail).with_effect(Effect::Unknown);
+                return Self::new(Kind::Protocol, Effect::Unknown, detail);
             }
         };
 
-        Self::new(kind, detail).with_effect(effect)
+        Self::new(kind, effect, detail)
     }
 }
 

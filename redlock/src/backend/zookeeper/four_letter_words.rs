@@ -11,7 +11,7 @@ use super::connect::Target;
 use super::state::ZooKeeperState;
 use crate::backend::common::dial::{Dialer, Stream};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::within;
 use crate::node::{Cause, Code, Finding, unreachable_advice};
 
@@ -178,9 +178,9 @@ async fn reports(shared: &ZooKeeperState, server: &Endpoint, words: &str) -> boo
     matches!(reply, Some(Ok(text)) if text.contains(words))
 }
 
-async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> Result<String, Failure> {
+async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> Result<String, Fault> {
     let (stream, _) = shared.dialer.open(member).await?;
-    exchange(stream, word).await.map_err(|error| Failure::of_io(&error))
+    exchange(stream, word).await.map_err(|error| Fault::of_io(&error))
 }
 
 async fn exchange(stream: Stream, word: &[u8]) -> std::io::Result<String> {

@@ -18,7 +18,7 @@ use super::session::Session;
 use super::silence::until_silent;
 use super::state::ZooKeeperState;
 use super::survey::Survey;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::{ConnectionState, keep_connected};
 use crate::backend::common::task::within;
 use crate::env::lock;
@@ -42,9 +42,9 @@ struct Chosen<'a> {
 /// The reason why the node leaves a session.
 enum End {
     /// The session's connection has broken or gone silent.
-    Broken(Failure),
+    Broken(Fault),
     /// The session must not be used again.
-    Unusable(Failure),
+    Unusable(Fault),
     /// The client was shut down.
     Idle,
 }
@@ -64,7 +64,7 @@ struct CloseOnDrop(Arc<ZooKeeperState>);
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         let session = self.0.state.now().session().cloned();
-        let dropped = Failure::new(NodeErrorKind::Disconnected, "the node was dropped");
+        let dropped = Fault::not_applied(NodeErrorKind::Disconnected, "the node was dropped");
         self.0.state.set(ConnectionState::Disconnected(dropped));
 
         let Some(session) = session else { return };
@@ -85,7 +85,7 @@ async fn run_session<'a>(
     shared: &'a ZooKeeperState,
     link: &Link,
     broken: &Mutex<Option<Chosen<'a>>>,
-) -> Failure {
+) -> Fault {
     loop {
         let mut chosen = match open(shared, broken).boxed().await {
             Ok(chosen) => chosen,
@@ -148,7 +148,7 @@ async fn until_idle(shared: &ZooKeeperState, session: &Session) -> End {
 async fn open<'a>(
     shared: &'a ZooKeeperState,
     broken: &Mutex<Option<Chosen<'a>>>,
-) -> Result<Chosen<'a>, Failure> {
+) -> Result<Chosen<'a>, Fault> {
     lock(broken).take_if(|old| has_heartbeat_gap(shared, &old.session));
 
     // Ping the old session now. That takes fewer round trips than a failing survey, so any reply
@@ -204,15 +204,15 @@ async fn until_disconnected(session: &Session) -> End {
         SessionState::Closed => "the session was closed",
         _ => {
             let reason = "the connection broke; trying another member";
-            return End::Broken(Failure::new(NodeErrorKind::Unreachable, reason));
+            return End::Broken(Fault::not_applied(NodeErrorKind::Unreachable, reason));
         }
     };
-    End::Unusable(Failure::new(NodeErrorKind::Disconnected, reason))
+    End::Unusable(Fault::not_applied(NodeErrorKind::Disconnected, reason))
 }
 
 /// Sends heartbeats regularly. Completes if the session can no longer grant locks and must be
 /// replaced.
-async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Failure {
+async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Fault {
     let reason = loop {
         if has_heartbeat_gap(shared, session) {
             break "this process or the server has paused for too long";
@@ -224,7 +224,7 @@ async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Failure 
         }
         shared.env.sleep_until(next).await;
     };
-    Failure::new(NodeErrorKind::Disconnected, format!("{reason}; opening another session"))
+    Fault::not_applied(NodeErrorKind::Disconnected, format!("{reason}; opening another session"))
 }
 
 fn has_heartbeat_gap(shared: &ZooKeeperState, session: &Session) -> bool {

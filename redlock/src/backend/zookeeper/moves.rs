@@ -9,7 +9,7 @@ use super::connect::{ConnectError, connect, credentials};
 use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::within;
 
 /// Completes when a member's host name resolves to new addresses that do not lead to the session's
@@ -18,7 +18,7 @@ pub(super) async fn until_moved(
     shared: &ZooKeeperState,
     session: &Session,
     resolved: &[SocketAddr],
-) -> Failure {
+) -> Fault {
     let mut moves = Vec::new();
     for (index, member) in shared.config.server.endpoints.iter().enumerate() {
         if index == session.member {
@@ -35,7 +35,7 @@ async fn until_own_moved(
     session: &Session,
     member: &Endpoint,
     known: Vec<SocketAddr>,
-) -> Failure {
+) -> Fault {
     let is_same = |addresses| async move {
         let shown = shows_marker(shared, session, member, addresses).await;
         Ok(matches!(shown, Ok(true)))
@@ -45,7 +45,7 @@ async fn until_own_moved(
 
 /// Watches a member that the session is not connected to. Only a reply from another ensemble counts
 /// as a move, because a member that restarts at a new address needs time before it serves.
-async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Failure {
+async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Fault {
     let known = shared.dialer.resolve_fresh(member).await.unwrap_or_default();
     let is_same = |addresses| async move {
         let check = shows_marker(shared, session, member, addresses);
@@ -66,7 +66,7 @@ async fn shows_marker(
     let credentials = credentials(shared).await?;
     let client = connect(shared, member, &addresses, Duration::ZERO, credentials.as_ref()).await?.client;
 
-    client.sync(&session.marker).await.map_err(Failure::from)?;
-    let marker = client.check_stat(&session.marker).await.map_err(Failure::from)?;
+    client.sync(&session.marker).await.map_err(Fault::from)?;
+    let marker = client.check_stat(&session.marker).await.map_err(Fault::from)?;
     Ok(marker.is_some())
 }

@@ -12,7 +12,7 @@ use super::session::{Session, found};
 use super::state::ZooKeeperState;
 use super::sweep::sweep_at_start;
 use crate::backend::common::credentials::Credentials;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::id::Instant;
 use crate::node::NodeError;
 
@@ -30,8 +30,8 @@ pub(super) struct Marker {
 pub(super) async fn timed_set_up<T>(
     shared: &ZooKeeperState,
     credentials: Option<&Credentials>,
-    step: impl Future<Output = Result<T, Failure>> + Send,
-) -> Result<T, Failure> {
+    step: impl Future<Output = Result<T, Fault>> + Send,
+) -> Result<T, Fault> {
     /// The timeout, in multiples of the connect timeout. The first session under a prefix needs
     /// about a dozen round trips.
     const TIMEOUTS: u32 = 4;
@@ -45,7 +45,7 @@ pub(super) async fn activate(
     shared: &ZooKeeperState,
     chosen: &Candidate,
     credentials: Option<&Credentials>,
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     let session = &chosen.session;
 
     // The version is read again only on demand.
@@ -65,7 +65,7 @@ pub(super) async fn activate(
 
 /// Checks write permission without changing anything. Fails in the same way as [`create_marker`]
 /// would.
-async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), Failure> {
+async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), Fault> {
     let client = &session.client;
     clash::check_folders(shared, client).await?;
 
@@ -85,7 +85,7 @@ async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), 
 
 /// Does a dry run of creating the first missing znode of the marker's path. The transaction's
 /// second step always fails, so nothing is written.
-async fn try_first_missing_znode(session: &Session) -> Result<(), Failure> {
+async fn try_first_missing_znode(session: &Session) -> Result<(), Fault> {
     let client = &session.client;
     let mut path = session.marker.as_str();
     while let Some((parent, _)) = path.rsplit_once('/') {
@@ -116,7 +116,7 @@ pub(super) async fn prepare_write(shared: &ZooKeeperState) -> Result<(), NodeErr
 }
 
 /// Makes a session with a marker ready for writes.
-async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -> Result<(), Failure> {
+async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -> Result<(), Fault> {
     // Only the node's first session sweeps, because a later one may have renewals waiting for it.
     let may_sweep = shared.former().is_empty() && !shared.config.for_reader;
     let sweep = async {
@@ -138,7 +138,7 @@ async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -
     fenced.and(top).and(id).map(drop)
 }
 
-pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) -> Result<Marker, Failure> {
+pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) -> Result<Marker, Fault> {
     let Session { client, marker, .. } = session;
     let options = CreateMode::Ephemeral.with_acls(shared.acls());
     let mut sent = shared.env.now();
@@ -161,7 +161,7 @@ pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) ->
 /// Fences off this node's earlier sessions by changing the versions of their markers. Every write
 /// to a lock checks that version, so any that they still have in flight will fail. The markers
 /// themselves disappear when their sessions end, which may take a while.
-async fn fence_off(shared: &ZooKeeperState, client: &Client, own: &str) -> Result<(), Failure> {
+async fn fence_off(shared: &ZooKeeperState, client: &Client, own: &str) -> Result<(), Fault> {
     let former: Vec<_> = shared.former().iter().filter(|marker| *marker != own).cloned().collect();
     for marker in former {
         match client.set_data(&marker, b"fenced off", None).await {
@@ -177,14 +177,14 @@ pub(super) async fn create_if_missing(
     client: &Client,
     path: &str,
     data: &[u8],
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     match client.create(path, data, &CreateMode::Persistent.with_acls(shared.acls())).await {
         Ok(_) | Err(Error::NodeExists) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-async fn read_top(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
+async fn read_top(shared: &ZooKeeperState, client: &Client) -> Result<(), Fault> {
     let top = shared.tree.top();
     let swept = shared.tree.swept();
 

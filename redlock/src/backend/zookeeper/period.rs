@@ -15,7 +15,7 @@ use super::paths::escape;
 use super::pin::{Pin, Pinning, failed_at};
 use super::session::{Session, found};
 use super::state::ZooKeeperState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::period::{parse, sweep_sample};
 use crate::id::LockName;
 use crate::node::{NamePage, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
@@ -41,7 +41,7 @@ impl ZooKeeperState {
         self: &Arc<Self>,
         session: &Arc<Session>,
         request: PeriodRequest,
-    ) -> Result<Option<PeriodRecord>, Failure> {
+    ) -> Result<Option<PeriodRecord>, Fault> {
         let client = &session.client;
         let folder = self.tree.periods();
         let path = format!("{folder}/{}", escape(request.name.as_bytes()));
@@ -98,7 +98,7 @@ impl ZooKeeperState {
             }
         }
 
-        Err(Failure::new(NodeErrorKind::NotReady, "other clients keep changing the period record"))
+        Err(Fault::not_applied(NodeErrorKind::NotReady, "other clients keep changing the period record"))
     }
 
     /// Starts a sweep in the background. Failures are ignored, because the next new record starts

@@ -14,7 +14,7 @@ use super::record::Holder;
 use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Cause, Inspection, NodeError, OwnerId, Released};
 
@@ -63,7 +63,7 @@ impl ZooKeeperState {
                     return Ok(Released::new(true, true));
                 }
                 Err(error) if is_conflict(&error) => {}
-                Err(error) => return Err(Failure::from(error).to_error(&self.address)),
+                Err(error) => return Err(Fault::from(error).to_error(&self.address)),
             }
         }
 

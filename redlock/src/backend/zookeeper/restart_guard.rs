@@ -17,7 +17,7 @@ use zookeeper_client::{Client, Stat};
 use super::opening::{create_if_missing, prepare_write};
 use super::session::found;
 use super::state::ZooKeeperState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::env::fresh_owner;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 use crate::protocol::safety::replacement::{ADMITTED, AgedId};
@@ -27,14 +27,14 @@ type IdZnode = (Vec<u8>, Stat);
 
 /// Reads the id, and brings the quarantine up to date. The member must have caught up with its
 /// leader.
-pub(super) async fn read_id(shared: &ZooKeeperState, client: &Client) -> Result<Option<IdZnode>, Failure> {
+pub(super) async fn read_id(shared: &ZooKeeperState, client: &Client) -> Result<Option<IdZnode>, Fault> {
     let (id, top) = read_id_and_top(shared, client).await?;
     record(shared, id.as_ref(), top);
     Ok(id)
 }
 
 /// As [`read_id`], but creates a missing id, and stores the end of its quarantine.
-pub(super) async fn identify(shared: &ZooKeeperState, client: &Client) -> Result<IdZnode, Failure> {
+pub(super) async fn identify(shared: &ZooKeeperState, client: &Client) -> Result<IdZnode, Fault> {
     let (id, top) = loop {
         if let (Some(id), top) = read_id_and_top(shared, client).await? {
             break (id, top);
@@ -42,7 +42,7 @@ pub(super) async fn identify(shared: &ZooKeeperState, client: &Client) -> Result
 
         // Another client may create the id first, so the loop reads it again.
         let random = fresh_owner(&*shared.env)
-            .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?;
+            .map_err(|error| Fault::not_applied(NodeErrorKind::NotReady, error.to_string()))?;
         create_if_missing(shared, client, &shared.tree.identity(), random.to_hex().as_bytes()).await?;
     };
     record(shared, Some(&id), top);
@@ -89,7 +89,7 @@ pub(super) async fn admit(shared: &ZooKeeperState) -> Result<(), NodeError> {
 async fn read_id_and_top(
     shared: &ZooKeeperState,
     client: &Client,
-) -> Result<(Option<IdZnode>, Option<Stat>), Failure> {
+) -> Result<(Option<IdZnode>, Option<Stat>), Fault> {
     let (id, top) =
         join(client.get_data(&shared.tree.identity()), client.check_stat(&shared.tree.top())).await;
     Ok((found(id)?, top?))
@@ -113,7 +113,7 @@ fn age_at(stat: &Stat, millis: i64) -> Duration {
 }
 
 /// Lets every client see that the id is as old as this client's quarantine is long.
-async fn store_age(shared: &ZooKeeperState, client: &Client, id: &IdZnode) -> Result<(), Failure> {
+async fn store_age(shared: &ZooKeeperState, client: &Client, id: &IdZnode) -> Result<(), Fault> {
     let path = shared.tree.top();
     let (bound, top) = client.get_data(&path).await?;
     let top = client.set_data(&path, &bound, Some(top.version)).await?;
@@ -132,7 +132,7 @@ async fn raise_version(
     shared: &ZooKeeperState,
     client: &Client,
     (data, stat): &IdZnode,
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     if stat.version == 0 {
         let stat = client.set_data(&shared.tree.identity(), data, None).await?;
         record(shared, Some(&(data.clone(), stat)), None);

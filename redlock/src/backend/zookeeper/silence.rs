@@ -22,7 +22,7 @@ use super::four_letter_words::{Backlog, Load, load};
 use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::silence::{self, Ttls};
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
@@ -62,7 +62,7 @@ pub(super) async fn until_silent(
     shared: &ZooKeeperState,
     session: &Session,
     resolved: &[SocketAddr],
-) -> Failure {
+) -> Fault {
     // If there are other addresses to try, cap the node timeout, so that it does not delay the
     // failover.
     let mut access = shared.config.server.access.clone();
@@ -105,7 +105,7 @@ async fn until_cut_off(
     shared: &ZooKeeperState,
     session: &Session,
     mut stalls: watch::Receiver<Stall>,
-) -> Failure {
+) -> Fault {
     let env = &*shared.env;
     while stalls.changed().await.is_ok() {
         let stall = *stalls.borrow_and_update();
@@ -133,7 +133,7 @@ async fn until_cut_off(
                 "the member {} seems cut off from its ensemble; trying another one",
                 session.target.member
             );
-            return Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent);
+            return Fault::not_applied(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent);
         }
 
         sleep(env, TRIAL_PAUSE).await;

@@ -20,7 +20,7 @@ use crate::backend::common::addresses::StrayLog;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::dispatch::Dispatch;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::reconnect::Connectivity;
 use crate::env::{Env, MutexGuard, lock};
@@ -115,7 +115,7 @@ impl ZooKeeperState {
             biased;
             result = request => result.inspect(|_| session.count_reply()),
             () = session.until_interrupted() => {
-                Err(Failure::from(zookeeper_client::Error::ConnectionLoss).to_error(&self.address))
+                Err(Fault::from(zookeeper_client::Error::ConnectionLoss).to_error(&self.address))
             }
         }
     }
@@ -127,7 +127,7 @@ impl ZooKeeperState {
 
     /// Converts a client error, for a request that is known to have had no effect.
     pub(super) fn failed(&self, error: zookeeper_client::Error) -> NodeError {
-        Failure::from(error).with_effect(Effect::None).to_error(&self.address)
+        Fault::from(error).with_effect(Effect::None).to_error(&self.address)
     }
 
     pub(super) fn acls(&self) -> Acls<'static> {

@@ -20,7 +20,7 @@ use super::identity::{EnsembleIdentity, WORDING};
 use super::opening::activate;
 use super::session::Session;
 use super::state::ZooKeeperState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::{sleep, until};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
@@ -59,7 +59,7 @@ pub(super) struct Survey<'a> {
 }
 
 impl<'a> Survey<'a> {
-    pub(super) async fn start(shared: &'a ZooKeeperState) -> Result<Self, Failure> {
+    pub(super) async fn start(shared: &'a ZooKeeperState) -> Result<Self, Fault> {
         let credentials = connect::credentials(shared).await?;
         let count = shared.config.server.endpoints.len();
         let mut survey = Self {
@@ -83,7 +83,7 @@ impl<'a> Survey<'a> {
 
     /// Chooses a session, makes it ready for requests, and closes the others. Also returns the IP
     /// addresses of its member.
-    pub(super) async fn choose(&mut self) -> Result<(Session, Vec<SocketAddr>), Failure> {
+    pub(super) async fn choose(&mut self) -> Result<(Session, Vec<SocketAddr>), Fault> {
         let members = self.until_agreed().await?;
         let mut candidates = std::mem::take(&mut self.candidates).into_iter();
         let Some(chosen) = candidates.find(|candidate| members.contains(&candidate.session.member)) else {
@@ -104,7 +104,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Completes if a later reply suggests that the chosen `member` is not in the agreed ensemble.
-    pub(super) async fn until_contradicted(&mut self, member: usize) -> Failure {
+    pub(super) async fn until_contradicted(&mut self, member: usize) -> Fault {
         loop {
             let outcome = self.next_outcome().await;
             self.record(outcome, RECHECK_INTERVAL);
@@ -114,7 +114,7 @@ impl<'a> Survey<'a> {
             // reliable, because most of its markers are gone.
             if !matches!(self.compare(), Agreement::Agreed { members, .. } if members.contains(&member)) {
                 let detail = format!("its addresses may lead to different {}", WORDING.stores);
-                return Failure::new(NodeErrorKind::Disconnected, detail);
+                return Fault::not_applied(NodeErrorKind::Disconnected, detail);
             }
         }
     }
@@ -125,7 +125,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the addresses that the node may use.
-    async fn until_agreed(&mut self) -> Result<Vec<usize>, Failure> {
+    async fn until_agreed(&mut self) -> Result<Vec<usize>, Fault> {
         loop {
             let now = self.shared.env.now();
             let listed_from = self.listed_from.filter(|&time| time > now);
@@ -144,7 +144,7 @@ impl<'a> Survey<'a> {
 
     /// Handles the failure of all addresses. Tries them again if the node is starting and a member
     /// may just be at its connection limit. Otherwise fails with each member's reason.
-    async fn retry_or_fail(&mut self) -> Result<(), Failure> {
+    async fn retry_or_fail(&mut self) -> Result<(), Fault> {
         self.attempts.clear();
 
         // The diagnosis opens connections too, so run it only after the first and the last round.
@@ -272,7 +272,7 @@ impl<'a> Survey<'a> {
     /// Rejects a standalone server that was chosen without a majority, if another address reports
     /// that it has no leader. Such an address grants no session, but it must belong to an ensemble,
     /// and so cannot lead to the standalone server.
-    async fn validate_standalone(&mut self, chosen: &Candidate) -> Result<(), Failure> {
+    async fn validate_standalone(&mut self, chosen: &Candidate) -> Result<(), Fault> {
         let shared = self.shared;
         if !chosen.identity.layout.is_standalone() || self.has_majority() || !shared.protections.one_store() {
             return Ok(());
@@ -289,7 +289,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    fn conflict(&self, first: usize, second: usize) -> Failure {
+    fn conflict(&self, first: usize, second: usize) -> Fault {
         let members = &self.shared.config.server.endpoints;
         let conflict = WORDING.conflict(&members[first], &members[second]);
         let Some(failed) = [first, second].into_iter().find(|member| !self.replying().contains(member))
@@ -299,7 +299,7 @@ impl<'a> Survey<'a> {
 
         // Report a transient error, so that callers keep waiting. There may be a majority once the
         // failed address is back.
-        let detail = format!("{} grants no session, and {}", members[failed], conflict.detail);
-        Failure::new(NodeErrorKind::Unreachable, detail)
+        let detail = format!("{} grants no session, and {}", members[failed], conflict);
+        Fault::not_applied(NodeErrorKind::Unreachable, detail)
     }
 }

@@ -10,7 +10,7 @@ use crate::backend::common::config_error::StoreConfigError;
 use crate::backend::common::crypto;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::tls::{CA, CERT, KEY, TlsPems};
 use crate::backend::common::tls_files::TlsFiles;
 use crate::node::NodeErrorKind;
@@ -43,10 +43,11 @@ pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), StoreC
 }
 
 /// Reads the files again, and returns the options for a new session.
-pub(super) async fn options(dialer: &Dialer) -> Result<Option<TlsOptions>, Failure> {
+pub(super) async fn options(dialer: &Dialer) -> Result<Option<TlsOptions>, Fault> {
     let Some(tls) = dialer.current_tls().await else { return Ok(None) };
-    let certs = convert(&tls.pems)
-        .map_err(|error| Failure::new(NodeErrorKind::Tls, format!("cannot use the TLS files: {error}")))?;
+    let certs = convert(&tls.pems).map_err(|error| {
+        Fault::not_applied(NodeErrorKind::Tls, format!("cannot use the TLS files: {error}"))
+    })?;
     Ok(Some(TlsOptions::new().with_certs(certs)))
 }
 

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::tls::{Tls, TlsServer, handshake};
 use crate::env::lock;
 use crate::node::{Diagnosis, Expiring, Finding, Forecast, Hazard, Level};
@@ -83,7 +83,7 @@ impl Dialer {
     }
 
     /// Makes a full handshake and closes the connection, without sending a password or a request.
-    async fn fetch_certificate(&self, server: &Endpoint) -> Result<(), Failure> {
+    async fn fetch_certificate(&self, server: &Endpoint) -> Result<(), Fault> {
         let Some(config) = self.tls_config(server).await else { return Ok(()) };
 
         // The server does not send its certificate when a session is resumed.

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use super::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
 
@@ -21,12 +21,12 @@ impl Dialer {
     ///
     /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A
     /// check that fails counts as a move, because other clients may reach a server there.
-    pub(crate) async fn until_moved<F: Future<Output = Result<bool, Failure>> + Send>(
+    pub(crate) async fn until_moved<F: Future<Output = Result<bool, Fault>> + Send>(
         &self,
         server: &Endpoint,
         mut known: Vec<SocketAddr>,
         is_same: impl Fn(Vec<SocketAddr>) -> F,
-    ) -> Failure {
+    ) -> Fault {
         if !server.is_name() {
             return pending().await;
         }
@@ -51,7 +51,7 @@ impl Dialer {
             if !is_confirmed {
                 let ips: Vec<_> = addresses.iter().map(|address| address.ip().to_string()).collect();
                 let detail = format!("the host {} has moved to {}", server.host, ips.join(", "));
-                return Failure::new(NodeErrorKind::Unreachable, detail);
+                return Fault::not_applied(NodeErrorKind::Unreachable, detail);
             }
 
             // The newest addresses go first, so that the limit drops the oldest.
@@ -76,7 +76,7 @@ mod tests {
         let access = Access { resolve_interval: Duration::ZERO, ..Access::default() };
         let server = Endpoint { host: "server.test".to_owned(), port: 1 };
 
-        for of_moved in [Ok(false), Err(Failure::new(NodeErrorKind::Timeout, "no reply"))] {
+        for of_moved in [Ok(false), Err(Fault::not_applied(NodeErrorKind::Timeout, "no reply"))] {
             let env = ManualEnv::new();
             *lock(&env.lookups) = vec![vec![old], vec![], vec![alias], vec![moved], vec![]];
             let dialer = Dialer::new(&access, Default::default(), &(env.clone() as _)).unwrap();

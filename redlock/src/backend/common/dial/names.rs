@@ -23,7 +23,7 @@ use futures::future::{BoxFuture, Shared, WeakShared};
 
 use super::{Dialer, LOOKUP_FACTOR, no_contact};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::fault::{Fault, io_message};
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
 #[cfg(any(feature = "redis", feature = "memcached"))]
@@ -48,7 +48,7 @@ const MAX_SHARED_AGE: Duration = Duration::from_secs(5);
 /// Sentinels and Clusters can keep announcing new names, so only this many are remembered.
 const MAX_NAMES: usize = 256;
 
-type Resolved = Result<Vec<SocketAddr>, Failure>;
+type Resolved = Result<Vec<SocketAddr>, Fault>;
 
 /// The names that a node has looked up, with the most recently used one last.
 #[derive(Default)]
@@ -213,7 +213,7 @@ impl Dialer {
         server: &Endpoint,
         name: &Mutex<Name>,
         lookup: Lookup,
-        mut failure: Failure,
+        mut failure: Fault,
     ) -> Resolved {
         // Keep asking DNS in parallel. Connecting to an abandoned address hangs for the whole
         // timeout, and meanwhile the server may come back at a new address.
@@ -225,7 +225,7 @@ impl Dialer {
 
         match remembered {
             Some(Ok(addresses)) => return Ok(addresses),
-            Some(Err(last)) => failure.detail += &format!("; at its last known address: {last}"),
+            Some(Err(last)) => failure.remark(&format!("; at its last known address: {}", last.detail())),
             None => {}
         }
         Err(failure)
@@ -380,7 +380,7 @@ fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {
     };
 
     let detail = format!("the host {host} does not resolve ({reason})");
-    Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
+    Err(no_contact(Fault::not_applied(NodeErrorKind::Unreachable, detail)))
 }
 
 /// Whether a lookup error is temporary, meaning that DNS has not said whether the name exists. An

@@ -17,7 +17,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use super::Dialer;
 use crate::backend::common::addresses::Wording;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::sleep;
 use crate::protocol::safety::addresses::Others;
 
@@ -53,11 +53,7 @@ impl Dialer {
 }
 
 /// The failure for a host name with different `stores` at these two addresses.
-pub(crate) fn shared_name(
-    stores: &'static str,
-    server: &Endpoint,
-    mut addresses: [SocketAddr; 2],
-) -> Failure {
+pub(crate) fn shared_name(stores: &'static str, server: &Endpoint, mut addresses: [SocketAddr; 2]) -> Fault {
     // Every client reports the same text, whichever address it has tried first.
     addresses.sort_unstable();
     let [first, second] = addresses;

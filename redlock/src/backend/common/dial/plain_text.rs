@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 use super::{Dialer, Stream};
 use crate::backend::common::access::Greeting;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::env::lock;
 use crate::node::{Cause, NodeErrorKind};
 
@@ -50,7 +50,7 @@ impl Dialer {
     /// Fails unless this address may get the password. Only a backend that opens its own
     /// connections needs to call this.
     #[cfg(feature = "zookeeper")]
-    pub(crate) async fn require_plain_text(&self, address: SocketAddr) -> Result<(), Failure> {
+    pub(crate) async fn require_plain_text(&self, address: SocketAddr) -> Result<(), Fault> {
         let Some(greeting) = self.greeting_for(address) else { return Ok(()) };
 
         let (stream, _) = self.open_tcp(vec![address]).await?;
@@ -71,14 +71,14 @@ impl Dialer {
         stream: TcpStream,
         address: SocketAddr,
         greeting: Greeting,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Fault> {
         let reply = expect_reply(Stream::Tcp(stream), greeting.request);
         if let Err(mut failure) = self.timed("the check for plain text", reply).await {
-            failure.detail += &format!(
+            failure.remark(&format!(
                 " (no password was sent; if this port has TLS, write {}:// or set caFile (REDLOCK_CA_FILE); \
                  otherwise the server may be restarting, or at its connection limit)",
                 greeting.tls_scheme
-            );
+            ));
             return Err(failure);
         }
 
@@ -89,7 +89,7 @@ impl Dialer {
 
 /// Sends `request`, and succeeds if the server replies. A TLS port that gets plain text closes the
 /// connection, or sends an alert or an HTTP error instead.
-pub(super) async fn expect_reply(stream: Stream, request: &[u8]) -> Result<(), Failure> {
+pub(super) async fn expect_reply(stream: Stream, request: &[u8]) -> Result<(), Fault> {
     /// The first byte of a TLS record with an alert.
     const TLS_ALERT: u8 = 0x15;
     /// The first byte of `HTTP/1.1 400`. No store begins its reply to a greeting with it.
@@ -102,7 +102,7 @@ pub(super) async fn expect_reply(stream: Stream, request: &[u8]) -> Result<(), F
 
     match written.and(flushed).and(first_byte) {
         Ok(first) if first != TLS_ALERT && first != HTTP_STATUS => Ok(()),
-        _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")
+        _ => Err(Fault::not_applied(NodeErrorKind::Unreachable, "the server does not reply in plain text")
             .with_cause(Cause::SchemeInDoubt)),
     }
 }

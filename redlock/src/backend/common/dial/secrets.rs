@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::{Dialer, LOOKUP_FACTOR};
 use crate::backend::common::credentials::{Credentials, ProviderThreads};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::helper_threads::HelperThreads;
 use crate::backend::common::login::{Login, Password, PasswordFile, UnusableFile};
 use crate::backend::common::task::until;
@@ -60,16 +60,16 @@ enum Acceptance {
 }
 
 /// Marks a timeout as having a local cause, because no server was involved.
-fn local(timeout: Failure) -> Failure {
+fn local(timeout: Fault) -> Fault {
     timeout.with_cause(Cause::Local)
 }
 
 /// The error for an unusable password file with no earlier content to fall back on. Running out of
 /// file descriptors is transient, so it does not count as a configuration error.
-fn unusable_password(file: &PasswordFile, unusable: &UnusableFile) -> Failure {
+fn unusable_password(file: &PasswordFile, unusable: &UnusableFile) -> Fault {
     let kind = if unusable.cause == Cause::Local { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
     let detail = format!("cannot use the password file {}: {}", file.path.display(), unusable.reason);
-    Failure::new(kind, detail).with_cause(unusable.cause)
+    Fault::not_applied(kind, detail).with_cause(unusable.cause)
 }
 
 impl Dialer {
@@ -79,7 +79,7 @@ impl Dialer {
         &self,
         login: &Login,
         address: &str,
-    ) -> Result<Option<Credentials>, Failure> {
+    ) -> Result<Option<Credentials>, Fault> {
         let mut credentials = match &login.password {
             None if login.username.is_none() => return Ok(None),
             // A Redis user without a password still has to log in.
@@ -88,7 +88,8 @@ impl Dialer {
             Some(Password::File(file)) => Credentials::new(self.read_password(file).await?),
             Some(Password::Provider(provider)) => {
                 let failed = |reason| {
-                    Failure::new(NodeErrorKind::NotReady, reason).about("the credentials provider failed")
+                    Fault::not_applied(NodeErrorKind::NotReady, reason)
+                        .about("the credentials provider failed")
                 };
                 let fetching = async {
                     provider.fetch(address, &self.env, &self.threads.provider).await.map_err(failed)
@@ -102,7 +103,7 @@ impl Dialer {
     }
 
     /// Reads the file, and falls back on its last valid content.
-    async fn read_password(&self, file: &PasswordFile) -> Result<String, Failure> {
+    async fn read_password(&self, file: &PasswordFile) -> Result<String, Fault> {
         let Some(earlier) = file.last() else { return self.read_first_password(file).await };
 
         let reading = file.clone();
@@ -121,10 +122,10 @@ impl Dialer {
 
     /// Reads a password file that has never been read successfully, so there is nothing to fall
     /// back on.
-    async fn read_first_password(&self, file: &PasswordFile) -> Result<String, Failure> {
+    async fn read_first_password(&self, file: &PasswordFile) -> Result<String, Fault> {
         let reading = file.clone();
         let cancelled =
-            || Failure::new(NodeErrorKind::NotReady, "the read of the password file was cancelled");
+            || Fault::not_applied(NodeErrorKind::NotReady, "the read of the password file was cancelled");
         let read = async {
             self.threads.password.run(&*self.env, move || reading.read()).await.ok_or_else(cancelled)
         };
@@ -176,7 +177,7 @@ impl Dialer {
     ///
     /// If a reloadable secret worked before, its rejection is transient for `ROTATION_GRACE`. The
     /// message also names a file that could not be reloaded.
-    pub(crate) fn on_failure(&self, mut failure: Failure) -> Failure {
+    pub(crate) fn on_failure(&self, mut failure: Fault) -> Fault {
         // These settings have worked before, so a restarting server is far more likely than a TLS
         // mismatch.
         if self.was_accepted() {
@@ -200,7 +201,7 @@ impl Dialer {
             _ => return failure,
         };
         if let Some(problem) = problem {
-            failure.detail += &format!("; an earlier version of the file was used ({problem})");
+            failure.remark(&format!("; an earlier version of the file was used ({problem})"));
         }
 
         // The grace period counts from the first refusal after a success.

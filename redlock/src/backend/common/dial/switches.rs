@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, Either, select};
 
 use super::Dialer;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity};
 use crate::backend::common::silence::Ttls;
 use crate::backend::common::task::sleep;
@@ -28,7 +28,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Compares the server of an open connection with the one that a new connection reaches.
 pub(crate) trait Route: Sync {
     /// Whether another server replies at the connection's address, while the old one still does.
-    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Failure>>;
+    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Fault>>;
 
     /// Whether the open connection still leads to a server that can grant locks.
     fn is_old_server_running(&self) -> BoxFuture<'_, bool>;
@@ -51,8 +51,8 @@ impl<S> Watched<'_, S> {
     pub(crate) async fn serve(
         self,
         route: Option<&dyn Route>,
-        mut serve: impl Future<Output = Failure> + Unpin,
-    ) -> Failure {
+        mut serve: impl Future<Output = Fault> + Unpin,
+    ) -> Fault {
         let Some((route, interval)) = route.zip(self.dialer.access.identify_interval) else {
             let _up = self.telemetry.up();
             return serve.await;
@@ -69,7 +69,7 @@ impl<S> Watched<'_, S> {
             drop(up);
 
             let session = self.state.now().session().cloned();
-            let failure = Failure::new(NodeErrorKind::Unreachable, SWITCHED);
+            let failure = Fault::not_applied(NodeErrorKind::Unreachable, SWITCHED);
             self.state.set(ConnectionState::Disconnected(failure.clone()));
             self.telemetry.failed(SWITCHED);
 

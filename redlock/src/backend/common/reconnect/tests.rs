@@ -45,7 +45,7 @@ impl Outage {
                 if server.lock().unwrap().has_moved {
                     dialer.on_failed_fallback(&local(1));
                 }
-                Failure::new(kind, "connection refused")
+                Fault::not_applied(kind, "connection refused")
             };
             keep_connected(&dialer, &telemetry, &state, connection).await;
         }));
@@ -142,7 +142,7 @@ fn opened_connection_replaces_only_a_refusal() {
     for (cause, is_kept) in [(Cause::Refused, false), (Cause::Silent, true)] {
         let state = Connectivity::<()>::new();
         state.set(ConnectionState::Disconnected(
-            Failure::new(NodeErrorKind::Unreachable, "down").with_cause(cause),
+            Fault::not_applied(NodeErrorKind::Unreachable, "down").with_cause(cause),
         ));
         state.on_opened();
         assert_eq!(state.first().now_or_never().unwrap().unwrap_err().cause == cause, is_kept);

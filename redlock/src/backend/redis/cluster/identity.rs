@@ -14,7 +14,7 @@ use super::map::Slots;
 use super::members::Members;
 use super::state::ClusterState;
 use crate::backend::common::endpoint::{Endpoint, join};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::session::state::{MemberCheck, Session};
 use crate::env::lock;
 use crate::node::{Cause, Code, Finding, NodeErrorKind, is_this_machine};
@@ -48,11 +48,11 @@ impl MemberCheck for MemberIdentity {
     fn verify<'a>(
         &'a self,
         session: &'a Session,
-        slots: Option<Result<Resp3Frame, Failure>>,
-    ) -> BoxFuture<'a, Result<(), Failure>> {
+        slots: Option<Result<Resp3Frame, Fault>>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let Some(cluster) = self.cluster.upgrade() else {
-                return Err(Failure::new(NodeErrorKind::Unreachable, "the Cluster's node was dropped"));
+                return Err(Fault::not_applied(NodeErrorKind::Unreachable, "the Cluster's node was dropped"));
             };
 
             // Only tests switch this off. The check would otherwise stand in for the comparison of
@@ -110,7 +110,7 @@ impl MemberCheck for MemberIdentity {
                 Recognition::RefusedForNow => NodeErrorKind::NotReady,
                 Recognition::RefusedPermanently => NodeErrorKind::Foreign,
             };
-            Err(Failure::new(kind, mismatch(session, &own, &announced)))
+            Err(Fault::not_applied(kind, mismatch(session, &own, &announced)))
         })
     }
 

@@ -7,7 +7,7 @@ use fred::interfaces::Resp3Frame;
 
 use super::members::Members;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
@@ -25,7 +25,7 @@ pub(super) enum View {
     Known(Arc<SlotMap>),
     /// No query has succeeded yet, or the seeds contradict each other. The background task keeps
     /// trying.
-    Unknown(Failure),
+    Unknown(Fault),
 }
 
 /// A range of consecutive slots, and the master that serves it.
@@ -46,7 +46,7 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    pub(super) fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Self, Failure> {
+    pub(super) fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Self, Fault> {
         let ranges = read(frame, queried)?;
 
         let mut members = Members::default();
@@ -121,13 +121,13 @@ fn master_of<M>(ranges: &[Range<M>], slot: u16) -> Option<&M> {
 
 /// Parses the reply to `CLUSTER SLOTS` from the member at `queried`. Returns the slot ranges that
 /// have a master, sorted by slot.
-fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
+fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, Fault> {
     let Resp3Frame::Array { data, .. } = frame else { return Err(malformed()) };
     let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, queried)).collect::<Result<_, _>>()?;
     ranges.sort_unstable_by_key(|range| range.first);
     if ranges.is_empty() {
         let detail = "it knows no slots: it has not joined a Cluster yet, or no slots are assigned";
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+        return Err(Fault::not_applied(NodeErrorKind::NotReady, detail));
     }
 
     let has_overlap = ranges.windows(2).any(|pair| pair[0].last >= pair[1].first);
@@ -138,7 +138,7 @@ fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, 
 }
 
 /// Parses one entry of the reply: the first slot, the last slot, and their master.
-fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Failure> {
+fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fault> {
     let Resp3Frame::Array { data, .. } = entry else { return Err(malformed()) };
     // The remaining elements are replicas, which are not needed here.
     let [first, last, master, ..] = data.as_slice() else { return Err(malformed()) };
@@ -148,7 +148,7 @@ fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fail
     let member = Member::read(master).ok_or_else(malformed)?;
     let Some(host) = member.host(queried) else {
         let detail = format!("it does not know where the master of the slots {first} to {last} is");
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+        return Err(Fault::not_applied(NodeErrorKind::NotReady, detail));
     };
     let port = u64::try_from(member.port).map_err(|_| malformed())?;
     let master = Endpoint::from_server(host, port).ok_or_else(malformed)?;
@@ -226,7 +226,7 @@ impl<'a> Member<'a> {
     }
 }
 
-fn slot(frame: &Resp3Frame) -> Result<u16, Failure> {
+fn slot(frame: &Resp3Frame) -> Result<u16, Fault> {
     match frame {
         Resp3Frame::Number { data, .. } if (0..SLOT_COUNT).contains(data) => {
             u16::try_from(*data).map_err(|_| malformed())
@@ -235,7 +235,7 @@ fn slot(frame: &Resp3Frame) -> Result<u16, Failure> {
     }
 }
 
-fn malformed() -> Failure {
+fn malformed() -> Fault {
     not_redis("its reply to CLUSTER SLOTS is malformed")
 }
 
@@ -304,7 +304,7 @@ mod tests {
         assert_eq!(ranges[0].master.to_string(), "10.0.0.7:7");
         let failure = read(&described(text("?"), &[]), &queried()).unwrap_err();
         assert_eq!(failure.kind, NodeErrorKind::NotReady);
-        assert!(failure.detail.contains("slots 0 to 16383"), "{}", failure.detail);
+        assert!(failure.to_string().contains("slots 0 to 16383"), "{}", failure.to_string());
     }
 
     #[test]

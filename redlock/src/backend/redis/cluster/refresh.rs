@@ -10,7 +10,7 @@ use super::map::{SlotMap, View};
 use super::seeds::{Seeds, Verdict};
 use super::state::ClusterState;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::{ConnectionState, max_pause};
 use crate::backend::common::task::sleep;
 use crate::backend::redis::RedisNode;
@@ -34,7 +34,7 @@ async fn follow_seed(state: &ClusterState, seed: &Endpoint) {
     }
 }
 
-async fn is_same_cluster(state: &ClusterState, seed: &Endpoint) -> Result<bool, Failure> {
+async fn is_same_cluster(state: &ClusterState, seed: &Endpoint) -> Result<bool, Fault> {
     let slots = state.read_slots(seed).await?;
     Ok(state.is_current_cluster(&slots.members))
 }
@@ -149,8 +149,8 @@ fn publish(state: &Arc<ClusterState>, verdict: Verdict) -> bool {
     !is_any_down
 }
 
-fn publish_failure(state: &ClusterState, failure: Failure) {
-    crate::telemetry::events::slots_unknown(&state.config.address(), &failure.detail);
+fn publish_failure(state: &ClusterState, failure: Fault) {
+    crate::telemetry::events::slots_unknown(&state.config.address(), &failure.to_string());
 
     state.view.send_if_modified(|view| {
         // Keep using the previous slot map, if there is one. Requests then get their errors from
@@ -166,8 +166,8 @@ fn publish_failure(state: &ClusterState, failure: Failure) {
 
 /// Discards the slot map after a conflict between the seeds, because other clients may be using a
 /// different Cluster.
-fn publish_conflict(state: &ClusterState, failure: Failure) {
-    crate::telemetry::events::slots_unknown(&state.config.address(), &failure.detail);
+fn publish_conflict(state: &ClusterState, failure: Fault) {
+    crate::telemetry::events::slots_unknown(&state.config.address(), &failure.to_string());
 
     for master in state.masters() {
         retire(state, &master);
@@ -206,7 +206,7 @@ fn close_if_silent(master: &RedisNode) {
 
     let Ok(session) = master.session() else { return };
     let detail = "it does not reply, and the Cluster has replaced it";
-    session.connection.close(Failure::new(NodeErrorKind::Unreachable, detail));
+    session.connection.close(Fault::not_applied(NodeErrorKind::Unreachable, detail));
 }
 
 /// How much later a deadline may pass on the node's clock than on ours, in microseconds.

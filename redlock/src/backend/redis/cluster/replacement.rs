@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use super::members::Members;
 use super::state::ClusterState;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::env::lock;
 use crate::node::Incarnation;
 
@@ -43,7 +43,7 @@ impl ClusterState {
         &self,
         master: &Endpoint,
         processes: &[Incarnation],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Fault> {
         let known = lock(&self.known.processes).clone();
         if known.is_empty() || processes.iter().all(|process| known.contains(process)) {
             return Ok(());

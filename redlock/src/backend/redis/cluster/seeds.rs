@@ -14,7 +14,7 @@ use super::state::ClusterState;
 use crate::backend::common::addresses::{self, StrayLog, Wording};
 use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::backend::common::fault::{Fault, permanent_kind};
 use crate::backend::common::forming::Forming;
 use crate::node::{Cause, Diagnosis, Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::last_seen::{LastSeen, Retention};
@@ -26,10 +26,10 @@ const WORDING: Wording = Wording { stores: "Redis Clusters", remedy: "list only 
 pub(super) enum Verdict {
     Slots(Slots),
     /// No member reported a slot map.
-    Unknown(Failure),
+    Unknown(Fault),
     /// The seeds belong to different Clusters, or to parts of a new Cluster that have not joined
     /// yet. No slot map may be used.
-    Conflict(Failure),
+    Conflict(Fault),
 }
 
 /// The progress of the query to one seed.
@@ -37,7 +37,7 @@ enum Query {
     Resolving,
     /// The seed resolved to these addresses, and the query was sent to one of them.
     Sent(Vec<SocketAddr>),
-    Failed(Failure),
+    Failed(Fault),
     Replied(Slots),
 }
 
@@ -144,7 +144,7 @@ impl<'a> Seeds<'a> {
         if is_listed { Evidence::Listed } else { Evidence::Pending }
     }
 
-    fn failures(&self) -> Vec<(Endpoint, Failure)> {
+    fn failures(&self) -> Vec<(Endpoint, Fault)> {
         let mut failures = Vec::new();
         for (seed, query) in self.state.seeds.iter().zip(&self.queries) {
             if let Query::Failed(failure) = query {
@@ -206,7 +206,7 @@ async fn compare_all(state: &ClusterState) -> Vec<Finding> {
 }
 
 /// Builds the error for when no seed could report a slot map.
-fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
+fn no_map(failed: &[(Endpoint, Fault)]) -> Fault {
     let alone = failed.iter().find(|(_, failure)| failure.cause == Cause::NoCluster);
     if let Some((member, _)) = alone {
         let detail = format!(
@@ -214,13 +214,13 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
              several addrs require; independent masters belong in [lock.redlock]: nodes = [...], or \
              LocksBuilder::nodes"
         );
-        return Failure::new(NodeErrorKind::Unsupported, detail);
+        return Fault::not_applied(NodeErrorKind::Unsupported, detail);
     }
     let kind = permanent_kind(failed.iter().map(|(_, failure)| failure.kind));
     let details: Vec<_> =
-        failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail)).collect();
+        failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail())).collect();
     let detail = format!("no member of the Cluster reports the slot map: {}", details.join("; "));
-    Failure::of_addresses(kind.unwrap_or(NodeErrorKind::Unreachable), detail, failed)
+    Fault::of_addresses(kind.unwrap_or(NodeErrorKind::Unreachable), detail, failed)
 }
 
 #[cfg(test)]
@@ -229,8 +229,8 @@ mod tests {
     use crate::backend::common::fixture::local;
     use crate::backend::redis::codec::failure::refused_command;
 
-    fn failed(kind: NodeErrorKind, detail: &str) -> (Endpoint, Failure) {
-        (Endpoint { host: "h".to_owned(), port: 1 }, Failure::new(kind, detail))
+    fn failed(kind: NodeErrorKind, detail: &str) -> (Endpoint, Fault) {
+        (Endpoint { host: "h".to_owned(), port: 1 }, Fault::not_applied(kind, detail))
     }
 
     #[test]
@@ -239,7 +239,7 @@ mod tests {
         let unreachable = failed(NodeErrorKind::Unreachable, "connection refused");
         let failure = no_map(&[unreachable, (local(1), refused)]);
         assert_eq!(failure.kind, NodeErrorKind::Unsupported);
-        assert!(failure.detail.contains("[lock.redlock]"), "{}", failure.detail);
+        assert!(failure.to_string().contains("[lock.redlock]"), "{}", failure.to_string());
     }
 
     #[test]
@@ -249,6 +249,9 @@ mod tests {
         assert_eq!(no_map(&[unreachable.clone(), denied]).kind, NodeErrorKind::Denied);
         let failure = no_map(&[unreachable]);
         assert_eq!(failure.kind, NodeErrorKind::Unreachable);
-        assert_eq!(failure.detail, "no member of the Cluster reports the slot map: h:1: connection refused");
+        assert_eq!(
+            failure.to_string(),
+            "no member of the Cluster reports the slot map: h:1: connection refused"
+        );
     }
 }

@@ -12,7 +12,7 @@ use super::members::{Members, is_among};
 use super::replacement::Known;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::redis::RedisNode;
@@ -60,7 +60,7 @@ impl ClusterState {
         matches!(&*self.view.borrow(), View::Known(map) if map.members.is_same_store(members))
     }
 
-    pub(super) fn read_slots<'a>(&'a self, member: &'a Endpoint) -> BoxFuture<'a, Result<Slots, Failure>> {
+    pub(super) fn read_slots<'a>(&'a self, member: &'a Endpoint) -> BoxFuture<'a, Result<Slots, Fault>> {
         Box::pin(async move {
             let addresses = self.dialer.resolve(member).await?;
             self.read_slots_at(member, addresses).await
@@ -73,7 +73,7 @@ impl ClusterState {
         &self,
         seed: &Endpoint,
         addresses: Vec<SocketAddr>,
-    ) -> Result<Slots, Failure> {
+    ) -> Result<Slots, Fault> {
         let master = self.masters().into_iter().find(|master| is_down_at(master, seed, &addresses));
         let _turn = match &master {
             Some(master) => Some(take_turn(master).await?),
@@ -88,7 +88,7 @@ impl ClusterState {
         &'a self,
         member: &'a Endpoint,
         addresses: Vec<SocketAddr>,
-    ) -> BoxFuture<'a, Result<Slots, Failure>> {
+    ) -> BoxFuture<'a, Result<Slots, Fault>> {
         Box::pin(async move {
             let config = self.config.at(member);
             let query = self.queries.send_to(
@@ -119,7 +119,7 @@ fn is_down_at(master: &RedisNode, seed: &Endpoint, addresses: &[SocketAddr]) -> 
 
 /// Waits for a running reconnect attempt to finish. If that attempt got no response, fails with its
 /// error, because waiting for a second timeout would delay a failover.
-async fn take_turn(master: &RedisNode) -> Result<MutexGuard<'_, ()>, Failure> {
+async fn take_turn(master: &RedisNode) -> Result<MutexGuard<'_, ()>, Fault> {
     if let Ok(turn) = master.state.turn.try_lock() {
         return Ok(turn);
     }

@@ -220,7 +220,7 @@ async fn frozen_master_gets_no_query_beside_a_reconnect() {
 
     member.state().is_stalled = true;
     member.state().connections = 0;
-    master.session().unwrap().connection.close(Failure::new(NodeErrorKind::Unreachable, "closed"));
+    master.session().unwrap().connection.close(Fault::not_applied(NodeErrorKind::Unreachable, "closed"));
     eventually(|| member.state().connections > 0).await;
 
     let mut seeds = Seeds::new(&node.state);
@@ -241,7 +241,7 @@ async fn query_shares_only_the_timeout_of_a_reconnect() {
         let master = node.state.masters().remove(0);
 
         let reconnect = master.state.turn.lock().await;
-        let failure = Failure::new(NodeErrorKind::Unreachable, "failed").with_cause(cause);
+        let failure = Fault::not_applied(NodeErrorKind::Unreachable, "failed").with_cause(cause);
         master.state.connectivity.set(ConnectionState::Disconnected(failure));
 
         let query = node.state.read_slots_in_turn(&member.address, vec![socket_address(&member.address)]);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use fred::error::{Error, ErrorKind};
 
-use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::fault::{Fault, io_message};
 use crate::backend::common::handshake;
 use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
-/// Converts fred's error from a connection attempt into a `Failure`. `tls` is whether the attempt
+/// Converts fred's error from a connection attempt into a `Fault`. `tls` is whether the attempt
 /// used TLS.
-pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
+pub(crate) fn of_attempt(error: &Error, tls: bool) -> Fault {
     let text = error.details();
     match error.kind() {
         ErrorKind::Auth => of_reply(NodeErrorKind::Denied, text, text.to_owned()),
@@ -19,7 +19,7 @@ pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
             not_redis(&format!("its reply is malformed: {text}"))
         }
         ErrorKind::Timeout => {
-            Failure::new(NodeErrorKind::Unreachable, "no reply in time").with_cause(Cause::Silent)
+            Fault::not_applied(NodeErrorKind::Unreachable, "no reply in time").with_cause(Cause::Silent)
         }
         ErrorKind::IO => match restore_io_error(text) {
             // fred does not say whether the TLS handshake had completed.
@@ -27,11 +27,11 @@ pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
             error => of_io(&error, tls),
         },
         #[cfg(feature = "_tls")]
-        ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
+        ErrorKind::Tls => Fault::not_applied(NodeErrorKind::Tls, text),
         // The server's disk is full. This is transient, unlike being a replica: the server recovers
         // once it can write again.
         _ if text.starts_with("MISCONF") => {
-            Failure::new(NodeErrorKind::NotReady, format!("the server refused the connection: {text}"))
+            Fault::not_applied(NodeErrorKind::NotReady, format!("the server refused the connection: {text}"))
         }
         // Any other error reply. fred classifies those by their first word at best, so parse the
         // text here.
@@ -43,7 +43,7 @@ pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
 }
 
 /// As [`of_attempt`], for an attempt that has sent a password.
-pub(crate) fn of_attempt_with_password(error: &Error, tls: bool) -> Failure {
+pub(crate) fn of_attempt_with_password(error: &Error, tls: bool) -> Fault {
     match error.kind() {
         ErrorKind::Timeout | ErrorKind::IO | ErrorKind::Canceled => of_attempt(error, tls),
         #[cfg(feature = "_tls")]
@@ -77,16 +77,16 @@ const PROTOCOL_HINT: &str =
     "is it Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?";
 
 /// The error for a server that responds, but does not behave like Redis.
-pub(crate) fn not_redis(why: &str) -> Failure {
+pub(crate) fn not_redis(why: &str) -> Fault {
     let detail = format!("the server does not speak Redis's protocol here: {why}");
-    Failure::new(NodeErrorKind::Protocol, detail).with_tls_question(PROTOCOL_HINT)
+    Fault::not_applied(NodeErrorKind::Protocol, detail).with_tls_question(PROTOCOL_HINT)
 }
 
 /// The error for a connection that was closed during setup. The server may not be Redis, or it may
 /// be shutting down.
-pub(crate) fn closed_early(why: &str) -> Failure {
+pub(crate) fn closed_early(why: &str) -> Fault {
     let detail = format!("the server closed the connection while it was being set up ({why})");
-    Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
+    Fault::not_applied(NodeErrorKind::Unreachable, detail).with_tls_question(
         "is it restarting, or is it a proxy with no backend or with missing commands (such as twemproxy)? \
          Otherwise, is it Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?",
     )
@@ -100,11 +100,11 @@ const CLOSED: [io::ErrorKind; 4] = [
     io::ErrorKind::UnexpectedEof,
 ];
 
-pub(crate) fn of_io(error: &io::Error, tls: bool) -> Failure {
+pub(crate) fn of_io(error: &io::Error, tls: bool) -> Fault {
     match error.kind() {
         io::ErrorKind::InvalidData if tls => handshake::of_io(error),
         _ if is_closed(error) => closed_early(&io_message(error)),
-        _ => Failure::of_io(error),
+        _ => Fault::of_io(error),
     }
 }
 
@@ -234,13 +234,13 @@ pub(crate) fn cause_of(text: &str) -> Cause {
     }
 }
 
-/// Converts a Redis error reply into a `Failure`.
-fn of_reply(kind: NodeErrorKind, text: &str, detail: String) -> Failure {
-    Failure::new(kind, detail).with_cause(cause_of(text))
+/// Converts a Redis error reply into a `Fault`.
+fn of_reply(kind: NodeErrorKind, text: &str, detail: String) -> Fault {
+    Fault::not_applied(kind, detail).with_cause(cause_of(text))
 }
 
-/// Converts a Redis error reply into a `Failure` whose message is the server's text, unchanged.
-pub(crate) fn verbatim(text: &str) -> Failure {
+/// Converts a Redis error reply into a `Fault` whose message is the server's text, unchanged.
+pub(crate) fn verbatim(text: &str) -> Fault {
     of_reply(server_error(text).unwrap_or(NodeErrorKind::Protocol), text, text.to_owned())
 }
 
@@ -303,9 +303,9 @@ fn remedy(text: &str) -> &'static str {
     }
 }
 
-/// Converts the error reply to the command `name` into a `Failure`. Use this for commands where it
+/// Converts the error reply to the command `name` into a `Fault`. Use this for commands where it
 /// does not matter whether they took effect.
-pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
+pub(crate) fn refused_command(name: &str, text: &str) -> Fault {
     // A proxy whose backend is down rejects the first commands with an error of its own, so treat
     // that as transient.
     let may_be_outage = matches!(name, "AUTH" | "INFO") && !text.contains(WRONG_ARGUMENTS);
@@ -356,7 +356,7 @@ mod tests {
     use super::*;
     use crate::backend::redis::tests::recorded::RECORDINGS;
 
-    fn io(text: &str, tls: bool) -> Failure {
+    fn io(text: &str, tls: bool) -> Fault {
         of_attempt(&Error::new(ErrorKind::IO, text.to_owned()), tls)
     }
 
@@ -366,24 +366,24 @@ mod tests {
             io(r#"Os { code: 111, kind: ConnectionRefused, message: "Connection refused" }"#, false);
         assert_eq!(
             refused,
-            Failure::new(NodeErrorKind::Unreachable, "connection refused").with_cause(Cause::Refused)
+            Fault::not_applied(NodeErrorKind::Unreachable, "connection refused").with_cause(Cause::Refused)
         );
 
         let handshake = "Custom { kind: InvalidData, error: InvalidCertificate(UnknownIssuer) }";
         let untrusted = io(handshake, true);
         assert_eq!(untrusted.kind, NodeErrorKind::Tls);
         assert!(
-            untrusted.detail.contains("TLS failed: the server's certificate was issued by an authority"),
+            untrusted.to_string().contains("TLS failed: the server's certificate was issued by an authority"),
             "{}",
-            untrusted.detail
+            untrusted.to_string()
         );
 
         let reset =
             io(r#"Os { code: 104, kind: ConnectionReset, message: "Connection reset by peer" }"#, false);
         assert_eq!(reset.kind, NodeErrorKind::Unreachable);
-        assert!(reset.detail.contains("(connection reset by peer); is it"), "{}", reset.detail);
+        assert!(reset.to_string().contains("(connection reset by peer); is it"), "{}", reset.to_string());
 
-        assert_eq!(io("é", false).detail, "é");
+        assert_eq!(io("é", false).to_string(), "é");
     }
 
     #[test]
@@ -549,7 +549,10 @@ mod tests {
         ] {
             let by_fred = of_attempt_with_password(&Error::new(ErrorKind::Unknown, text), false);
             let own = refused_command("AUTH", text);
-            assert!(!own.detail.contains("zebra") && !by_fred.detail.contains("zebra"), "{own}; {by_fred}");
+            assert!(
+                !own.to_string().contains("zebra") && !by_fred.to_string().contains("zebra"),
+                "{own}; {by_fred}"
+            );
             assert_eq!(own.kind, server_error(text).unwrap_or(NodeErrorKind::NotReady));
         }
     }
@@ -567,6 +570,6 @@ mod tests {
             assert!(error(text).contains(advice), "{}", error(text));
         }
         let text = "ERR AUTH <password> called without any password configured for the default user.";
-        assert!(refused_command("AUTH", text).detail.contains("set requirepass there"));
+        assert!(refused_command("AUTH", text).to_string().contains("set requirepass there"));
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::node::{Cause, Identity, Incarnation, NodeErrorKind};
 
 /// The oldest version that is accepted.
@@ -47,7 +47,7 @@ pub(crate) struct Server {
 impl Server {
     /// Parses the `server` and `replication` sections of `INFO`. Fails unless the server is a
     /// supported master.
-    pub(crate) fn from_info(server: &str, replication: &str) -> Result<Self, Failure> {
+    pub(crate) fn from_info(server: &str, replication: &str) -> Result<Self, Fault> {
         if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
             return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
         }
@@ -96,7 +96,7 @@ impl Server {
     }
 
     /// Fails unless the server reports the ids that a marker contains.
-    pub(crate) fn require_ids(&self) -> Result<(), Failure> {
+    pub(crate) fn require_ids(&self) -> Result<(), Fault> {
         let Some(field) = self.missing_id() else { return Ok(()) };
         Err(unsupported(format!(
             "the server's INFO has no {field}, so the restart guard cannot detect a restart or failover; if \
@@ -171,7 +171,7 @@ impl Server {
 
 /// Reads an id field. The id is embedded in scripts and in the marker, so only digits and lowercase
 /// letters are accepted.
-fn id(info: &str, name: &str) -> Result<String, Failure> {
+fn id(info: &str, name: &str) -> Result<String, Fault> {
     let id = field(info, name).unwrap_or(NO_ID);
     let is_plain = id.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
     if id.len() > 64 || !is_plain {
@@ -181,7 +181,7 @@ fn id(info: &str, name: &str) -> Result<String, Failure> {
     Ok(id.to_owned())
 }
 
-fn require_master(replication: &str) -> Result<(), Failure> {
+fn require_master(replication: &str) -> Result<(), Fault> {
     match field(replication, "role") {
         Some("master") => Ok(()),
         Some(role @ ("slave" | "replica")) => {
@@ -191,7 +191,7 @@ fn require_master(replication: &str) -> Result<(), Failure> {
             };
             let detail =
                 format!("the server is a replica{master} (role:{role}); a lock node must be a master");
-            Err(Failure::new(NodeErrorKind::ReadOnly, detail))
+            Err(Fault::not_applied(NodeErrorKind::ReadOnly, detail))
         }
         Some("active-replica") => Err(unsupported(
             "the server is an active replica of KeyDB (role:active-replica), so another master could \
@@ -217,14 +217,14 @@ pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     None
 }
 
-fn unsupported(detail: impl Into<String>) -> Failure {
-    Failure::new(NodeErrorKind::Unsupported, detail)
+fn unsupported(detail: impl Into<String>) -> Fault {
+    Fault::not_applied(NodeErrorKind::Unsupported, detail)
 }
 
-fn missing(name: &str) -> Failure {
+fn missing(name: &str) -> Fault {
     let detail =
         format!("the server's INFO has no usable {name}; is it Redis or Valkey, version 6.0 or later?");
-    Failure::new(NodeErrorKind::Protocol, detail)
+    Fault::not_applied(NodeErrorKind::Protocol, detail)
 }
 
 /// The server's own version in its INFO.
@@ -326,7 +326,7 @@ mod tests {
         for version in ["5.9.103", "5.0.14", "x", "6", "6.x"] {
             let failure = Server::from_info(&server(version), MASTER).unwrap_err();
             assert_eq!(failure.kind, NodeErrorKind::Unsupported);
-            assert!(failure.detail.contains(version), "{}", failure.detail);
+            assert!(failure.to_string().contains(version), "{}", failure.to_string());
         }
     }
 
@@ -335,7 +335,7 @@ mod tests {
         let replica = "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:6379\r\n";
         let failure = Server::from_info(&server("7.0.0"), replica).unwrap_err();
         assert_eq!(failure.kind, NodeErrorKind::ReadOnly);
-        assert!(failure.detail.contains("10.0.0.1:6379"), "{}", failure.detail);
+        assert!(failure.to_string().contains("10.0.0.1:6379"), "{}", failure.to_string());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The ACL permissions that a node's user needs. The complete rule is only built here.
 
 use super::RedisConfig;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::keys;
 use crate::node::Cause;
 
@@ -68,11 +68,12 @@ pub(crate) fn is_expected(permission: &str, config: &RedisConfig) -> bool {
 
 /// Appends the full ACL rule to a permission error, because not every server says which permission
 /// is missing.
-pub(crate) fn with_rule(failure: Failure, config: &RedisConfig) -> Failure {
+pub(crate) fn with_rule(mut failure: Fault, config: &RedisConfig) -> Fault {
     if failure.cause != Cause::NoPermission {
         return failure;
     }
-    Failure { detail: format!("{}; the ACL user needs {}", failure.detail, rule(config)), ..failure }
+    failure.remark(&format!("; the ACL user needs {}", rule(config)));
+    failure
 }
 
 /// The pattern of all locks' main keys.

@@ -13,7 +13,7 @@ use crate::backend::common::credentials::Credentials;
 use crate::backend::common::diagnosis;
 use crate::backend::common::dial::shared_name;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::server_reads::read_server;
@@ -61,8 +61,8 @@ pub(crate) async fn require_one_master(
     state: &NodeState,
     connection: &Arc<Connection>,
     credentials: Option<&Credentials>,
-    handshake: impl Future<Output = Result<Session, Failure>>,
-) -> Result<Session, Failure> {
+    handshake: impl Future<Output = Result<Session, Fault>>,
+) -> Result<Session, Fault> {
     let Some(peer) = unchecked_peer(state, connection) else { return handshake.await };
     let server = &state.config.endpoint();
 

@@ -6,7 +6,7 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 use futures::future::{TryFutureExt as _, try_join};
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
@@ -37,7 +37,7 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
 
         // Periods are listed without an operator's request, so keep a refusal out of the `ACL LOG`.
         if matches!(listed, Listed::Periods(_)) && is_scan_denied(&node, &session).await {
-            let failure = Failure::new(NodeErrorKind::Denied, "the user may not run SCAN");
+            let failure = Fault::not_applied(NodeErrorKind::Denied, "the user may not run SCAN");
             return Err(
                 with_scan_hint(failure.with_cause(Cause::NoPermission), listed).to_error(&node.address)
             );
@@ -92,7 +92,7 @@ async fn scan(
     connection: &Connection,
     listed: Listed,
     cursor: Value,
-) -> Result<(Vec<LockName>, Option<Value>), Failure> {
+) -> Result<(Vec<LockName>, Option<Value>), Fault> {
     let pattern = match listed {
         Listed::Periods(_) => format!("{}*", keys::PERIOD),
         Listed::Locks if config.server.prefix.is_empty() => acl::auxiliary_keys(),
@@ -146,7 +146,7 @@ fn parse_scan(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)
 
 /// Adds a hint to a permission error. Only listing needs `+scan`, so it is not part of the usual
 /// ACL rule.
-fn with_scan_hint(failure: Failure, listed: Listed) -> Failure {
+fn with_scan_hint(failure: Fault, listed: Listed) -> Fault {
     match (failure.kind, listed) {
         (NodeErrorKind::Denied, Listed::Locks) => {
             failure.about("listing locks needs the ACL permission +scan")

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::callback::Origin;
 use super::request::{Attempt, NEVER};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::until;
 use crate::backend::redis::RedisNode;
@@ -52,7 +52,7 @@ impl RedisNode {
     ///
     /// The engine begins its new round as soon as a probe succeeds, and that round must not
     /// overtake the reload.
-    pub(crate) async fn session_with_scripts(&self) -> Result<Arc<Session>, Failure> {
+    pub(crate) async fn session_with_scripts(&self) -> Result<Arc<Session>, Fault> {
         let session = self.state.connectivity.first().await?;
         if !session.connection.lacks_script() {
             return Ok(session);
@@ -63,7 +63,7 @@ impl RedisNode {
 
     /// Waits until the session `old` is replaced. This needs no deadline, because each step of the
     /// setup has its own timeout.
-    async fn session_after(&self, old: &Arc<Session>) -> Result<Arc<Session>, Failure> {
+    async fn session_after(&self, old: &Arc<Session>) -> Result<Arc<Session>, Fault> {
         self.state.connectivity.wait_for(|state| !has_session(state, old)).await
     }
 

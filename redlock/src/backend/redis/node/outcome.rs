@@ -1,6 +1,6 @@
 //! Turns the outcome of a script call into a node's reply or error.
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
@@ -61,7 +61,7 @@ impl RedisNode {
             Outcome::Replied(ScriptReply::Refused(text)) => self.refused(session, script, &text),
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
             Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
-            Outcome::NotSent(why) => self.not_connected(&why.detail).with_cause(why.cause),
+            Outcome::NotSent(why) => self.not_connected(&why.to_string()).with_cause(why.cause),
             Outcome::Lost(why) => self.disconnected(&why).with_cause(cause_of_loss(session)),
             Outcome::GivenUp(waited) => {
                 let detail = format!("no reply within {waited:.1?}");
@@ -84,7 +84,7 @@ impl RedisNode {
         if has_reason(text, "CROSSSLOT") && !self.state.config.restart_guard {
             let detail =
                 "the server is sharded (CROSSSLOT); from now on, each request uses a single hash slot";
-            return Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address);
+            return Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.address);
         }
 
         refused_by_server(&self.address, script.name(), text, || acl::rule(&self.state.config))
@@ -111,7 +111,7 @@ impl RedisNode {
             return NodeError::not_applied(&self.address, error.kind, detail).with_cause(error.cause);
         }
         let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
-        Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address)
+        Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.address)
     }
 
     /// Closes the connection after a malformed reply, and returns the error for that reply.

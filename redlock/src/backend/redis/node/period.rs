@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use fred::interfaces::Resp3Frame;
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::period::parse;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
@@ -78,7 +78,7 @@ impl RedisNode {
         session: &Session,
         prefix: &str,
         request: &PeriodRequest,
-    ) -> Result<Option<PeriodRecord>, Failure> {
+    ) -> Result<Option<PeriodRecord>, Fault> {
         let key = period_key(prefix, request);
         let outcome = session.connection.call_numbered(self.period_call(session, prefix, request)).await;
         let reply = match outcome.of_command(Script::Period.name(), false) {

@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, Either, FutureExt as _, OptionFuture, join3, pe
 use super::address_check::require_one_master;
 use crate::backend::common::dial::switches::{Route, Watched};
 use crate::backend::common::dial::{Dialer, gets_reaction};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
 use crate::backend::common::silence::until_silent;
 use crate::backend::redis::config::topology::Topology;
@@ -42,7 +42,7 @@ pub(crate) async fn run(state: Arc<NodeState>) {
 /// If the login is wrong or missing, Redis may close the connection without any reply once the
 /// errors for the handshake exceed 1 KB. The second handshake is shorter, so it gets the server's
 /// reason.
-async fn attempt(state: &Arc<NodeState>) -> Failure {
+async fn attempt(state: &Arc<NodeState>) -> Fault {
     let has_failed = || state.has_failed.load(Ordering::Relaxed);
     let is_first = state.is_new.load(Ordering::Relaxed) && !has_failed();
 
@@ -55,7 +55,7 @@ async fn attempt(state: &Arc<NodeState>) -> Failure {
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.
-async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
+async fn connect_and_serve(state: &Arc<NodeState>) -> Fault {
     let config = match sentinel::find(state).await {
         Ok(config) => config,
         Err(failure) => return failure,
@@ -102,7 +102,7 @@ struct Connected {
     valid_for: Option<Duration>,
 }
 
-async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connected, Failure> {
+async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connected, Fault> {
     let _turn = state.turn.lock().await;
 
     let credentials = login::credentials(&state.dialer, config).await?;
@@ -150,7 +150,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     Ok(Connected { guard, session, valid_for: credentials.and_then(|credentials| credentials.valid_for) })
 }
 
-async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Failure> {
+async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Fault> {
     #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
     let Peer::Tcp(peer) = session.connection.peer else { return Ok(()) };
 
@@ -162,7 +162,7 @@ async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Fail
 /// Suggests another URL scheme after a failed connect, but only if that would lead to a different
 /// port. This is the case if the node uses Redis's default port, and the likely scheme belongs to
 /// another kind of store.
-fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
+fn explain_failed_open(failure: Fault, config: &RedisConfig) -> Fault {
     if config.endpoint().port != RedisConfig::DEFAULT_PORT
         || config.server.access.likely_scheme == Some("rediss")
     {
@@ -171,7 +171,7 @@ fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
     config.server.access.advise_scheme(failure)
 }
 
-fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: &Connection) -> Failure {
+fn explain_failed_handshake(failure: Fault, config: &RedisConfig, connection: &Connection) -> Fault {
     let failure = match connection.end() {
         // The reader's error explains the missing reply more precisely.
         Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
@@ -186,7 +186,7 @@ fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: 
 }
 
 /// Completes when the host name resolves to a different server than the one we are connected to.
-async fn until_moved(state: &NodeState, config: &RedisConfig, connection: &Connection) -> Failure {
+async fn until_moved(state: &NodeState, config: &RedisConfig, connection: &Connection) -> Fault {
     #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
     let Peer::Tcp(address) = connection.peer else { return pending().await };
     let is_same = |addresses| is_current_server(state, config, addresses);
@@ -198,7 +198,7 @@ async fn is_current_server(
     state: &NodeState,
     config: &RedisConfig,
     addresses: Vec<SocketAddr>,
-) -> Result<bool, Failure> {
+) -> Result<bool, Fault> {
     let guard = connect_again(state, config, addresses).await?;
     let server = read_server(&guard.connection).await?;
 
@@ -214,7 +214,7 @@ async fn connect_again(
     state: &NodeState,
     config: &RedisConfig,
     addresses: Vec<SocketAddr>,
-) -> Result<ConnectionGuard, Failure> {
+) -> Result<ConnectionGuard, Fault> {
     let credentials = login::credentials(&state.dialer, config).await?;
     if addresses.is_empty() {
         return ConnectionGuard::open(&state.dialer, config, credentials.as_ref()).await;
@@ -232,7 +232,7 @@ async fn serve_until_switched(
     config: &RedisConfig,
     connection: &Arc<Connection>,
     valid_for: Option<Duration>,
-) -> Failure {
+) -> Fault {
     // Without the restart guard, the server may be a service with several proxies that each have
     // their own id. The master that sentinels name is compared with their description of it.
     let is_watched = state.config.restart_guard && state.config.topology == Topology::Fixed;
@@ -250,13 +250,13 @@ struct OpenRoute<'a> {
 
 impl OpenRoute<'_> {
     /// Fails unless the server is a master.
-    async fn run_id(&self, connection: &Arc<Connection>) -> Result<String, Failure> {
+    async fn run_id(&self, connection: &Arc<Connection>) -> Result<String, Fault> {
         Ok(self.state.dialer.timed("INFO", read_server(connection)).await?.run_id)
     }
 }
 
 impl Route for OpenRoute<'_> {
-    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Failure>> {
+    fn is_switched(&self) -> BoxFuture<'_, Result<bool, Fault>> {
         Box::pin(async {
             // Do not look the host name up again, because holders may follow a name that has moved.
             let addresses = match self.connection.peer {
@@ -298,7 +298,7 @@ async fn serve(
     config: &RedisConfig,
     connection: &Arc<Connection>,
     valid_for: Option<Duration>,
-) -> Failure {
+) -> Fault {
     let mut unusable = boxed(until_unusable(state, config, connection, valid_for));
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), &mut unusable).await {
@@ -309,7 +309,7 @@ async fn serve(
         match request {
             ControlRequest::Close => {
                 let detail = "the connection was closed after a malformed reply";
-                return Failure::new(NodeErrorKind::Protocol, detail);
+                return Fault::not_applied(NodeErrorKind::Protocol, detail);
             }
             ControlRequest::SetUp => {
                 let logged_in = Box::pin(async { Ok(()) });
@@ -329,7 +329,7 @@ async fn until_unusable(
     config: &RedisConfig,
     connection: &Arc<Connection>,
     valid_for: Option<Duration>,
-) -> Failure {
+) -> Fault {
     let ping = || async {
         // A closed connection is reported separately, with its cause.
         let _ = read_clock(state, connection).await;

@@ -23,7 +23,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
 use crate::backend::common::watchers::Watchers;
 use crate::backend::redis::codec::failure::closed_early;
@@ -82,7 +82,7 @@ enum WakeupState {
     /// server refused notifications, `refused` is the node's main connection at that time. The wait
     /// ends early once that connection is replaced, because the user may have gained the
     /// permission, or the server may be a different one.
-    Down { why: Failure, again_at: Instant, failures: u32, refused: Option<Weak<Connection>> },
+    Down { why: Fault, again_at: Instant, failures: u32, refused: Option<Weak<Connection>> },
     /// An attempt to connect is under way, after this many failed ones.
     Opening { failures: u32 },
     /// The server sends change notifications.
@@ -190,7 +190,7 @@ impl WakeupConnection {
 
     /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the
     /// reason.
-    async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
+    async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Fault> {
         let mut state = self.state.subscribe();
         let now = self.node_state.env.now();
 
@@ -250,7 +250,7 @@ impl WakeupConnection {
 
     /// The connection for votes, and the configuration of its server. Wake-ups must come from the
     /// same server.
-    fn vote_connection(&self) -> Result<(RedisConfig, Arc<Connection>), Failure> {
+    fn vote_connection(&self) -> Result<(RedisConfig, Arc<Connection>), Fault> {
         match &*self.node_state.connectivity.now() {
             ConnectionState::Connected(session) => {
                 Ok((session.config.clone(), Arc::clone(&session.connection)))
@@ -262,11 +262,11 @@ impl WakeupConnection {
 
     /// Logs a failure, and delays the next attempt. `votes` is the node's main connection at the
     /// time of the attempt, if it had one.
-    fn on_failure(&self, why: Failure, votes: Option<Weak<Connection>>) {
+    fn on_failure(&self, why: Fault, votes: Option<Weak<Connection>>) {
         let address = self.node_state.config.address();
-        telemetry::events::wakeups_unavailable(&address, &why.detail);
-        if why == Failure::reply_mismatch() {
-            telemetry::events::wakeups_mismatched(&address, &why.detail);
+        telemetry::events::wakeups_unavailable(&address, &why.to_string());
+        if why == Fault::reply_mismatch() {
+            telemetry::events::wakeups_mismatched(&address, &why.to_string());
         }
 
         if votes.is_none() || !is_refusal(why.kind) {
@@ -275,21 +275,21 @@ impl WakeupConnection {
 
         let was_logged = self.is_refusal_logged.swap(true, Ordering::Relaxed);
         if !was_logged {
-            telemetry::events::wakeups_refused(&address, &why.detail);
+            telemetry::events::wakeups_refused(&address, &why.to_string());
         }
         self.pause(why, votes);
     }
 
     /// Ends all watches and rejects new ones. Called when the node is dropped.
     fn close(&self) {
-        let why = Failure::new(NodeErrorKind::Unreachable, "the node was dropped");
+        let why = Fault::not_applied(NodeErrorKind::Unreachable, "the node was dropped");
         let again_at = Instant::from_nanos(u64::MAX);
         self.state.send_replace(WakeupState::Down { why, again_at, failures: 0, refused: None });
         self.watchers.notify_all(());
     }
 
     /// Records a failure, and delays the next attempt to connect.
-    fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
+    fn pause(&self, why: Fault, refused: Option<Weak<Connection>>) {
         let env = &*self.node_state.env;
         let random = env.jitter();
         self.state.send_modify(|state| {
@@ -309,7 +309,7 @@ impl WakeupConnection {
 
     /// Connects, and passes notifications on until the connection ends. Returns why it ended, or
     /// `None` if nobody has waited for a while.
-    async fn connect_and_listen(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
+    async fn connect_and_listen(&self, config: &RedisConfig, votes: &Connection) -> Option<Fault> {
         let NodeState { dialer, config: node_config, .. } = &*self.node_state;
         let mut guard = match ClientGuard::connect(config, dialer, &votes.peer, RespVersion::RESP3).await {
             Ok(guard) => guard,
@@ -333,7 +333,7 @@ impl WakeupConnection {
             ended = self.listen(&mut guard, invalidations) => ended,
             // The node may reconnect to a different server, so end this connection too.
             why = votes.ended() => {
-                let failure = Failure::new(NodeErrorKind::Unreachable, why.detail);
+                let failure = Fault::not_applied(NodeErrorKind::Unreachable, why.to_string());
                 Some(failure.about("the main connection has ended"))
             }
             never = logins => never,
@@ -349,7 +349,7 @@ impl WakeupConnection {
         &self,
         guard: &mut ClientGuard,
         mut invalidations: Receiver<Invalidation>,
-    ) -> Option<Failure> {
+    ) -> Option<Fault> {
         let client = Arc::clone(&guard.client);
         let mut idle = Box::pin(self.idle());
 
@@ -365,7 +365,7 @@ impl WakeupConnection {
                 },
                 () = guard.broken() => {
                     let why = "the server closed the connection";
-                    return Some(Failure::new(NodeErrorKind::Unreachable, why));
+                    return Some(Fault::not_applied(NodeErrorKind::Unreachable, why));
                 }
                 _ = client.control.next() => {
                     // After a reply mismatch, the client is already closed and has a more precise
@@ -373,7 +373,7 @@ impl WakeupConnection {
                     if let Some(why) = client.end() {
                         return Some(why.clone());
                     }
-                    return Some(Failure::new(NodeErrorKind::Unreachable, "the server does not answer"));
+                    return Some(Fault::not_applied(NodeErrorKind::Unreachable, "the server does not answer"));
                 }
                 () = &mut idle => return None,
             }
@@ -418,12 +418,12 @@ fn is_refusal(kind: NodeErrorKind) -> bool {
     matches!(kind, NodeErrorKind::Denied | NodeErrorKind::Unsupported | NodeErrorKind::Protocol)
 }
 
-fn nobody_waits() -> Failure {
-    Failure::new(NodeErrorKind::Unreachable, "nobody has waited for this node")
+fn nobody_waits() -> Fault {
+    Fault::not_applied(NodeErrorKind::Unreachable, "nobody has waited for this node")
 }
 
-fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
-    let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
+fn watch_error(node: &Arc<str>, why: &Fault) -> NodeError {
+    let detail = format!("cannot tell when a lock becomes free: {}", why);
     NodeError::not_applied(node, why.kind, detail).with_cause(why.cause)
 }
 
@@ -431,12 +431,12 @@ fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
 fn watch_error_keeps_its_cause() {
     use crate::node::Cause;
 
-    let failure = Failure::new(NodeErrorKind::Unreachable, "connection refused, no route to host");
+    let failure = Fault::not_applied(NodeErrorKind::Unreachable, "connection refused, no route to host");
     let error = watch_error(&"node".into(), &failure.with_cause(Cause::MemberRefused));
     assert_eq!(error.cause, Cause::MemberRefused);
 }
 
-async fn enable_tracking(client: &Client, config: &RedisConfig) -> Result<(), Failure> {
+async fn enable_tracking(client: &Client, config: &RedisConfig) -> Result<(), Fault> {
     if config.database() != 0 {
         client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
     }

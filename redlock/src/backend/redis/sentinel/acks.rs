@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 
 use super::query_timeout;
 use super::warnings::{Risk, warn};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::session::script_loading;
@@ -87,9 +87,9 @@ pub(super) fn request_on_new_connection<'a>(
         if failure.cause == Cause::NoPermission {
             give_up(state, Risk::WaitDenied);
         } else if failure.kind == NodeErrorKind::Unsupported {
-            give_up(state, Risk::WaitFails(failure.detail));
+            give_up(state, Risk::WaitFails(failure.to_string()));
         } else {
-            warn(state, Risk::WaitFails(failure.detail));
+            warn(state, Risk::WaitFails(failure.to_string()));
         }
         None
     })
@@ -101,7 +101,7 @@ pub(super) fn give_up(state: &NodeState, cause: Risk) {
     warn(state, cause);
 }
 
-async fn connect_and_send_wait(state: &NodeState, master: &RedisConfig) -> Result<ConnectionGuard, Failure> {
+async fn connect_and_send_wait(state: &NodeState, master: &RedisConfig) -> Result<ConnectionGuard, Fault> {
     let credentials = login::credentials(&state.dialer, master).await?;
     let opened = ConnectionGuard::open(&state.dialer, master, credentials.as_ref()).await?;
 
@@ -109,13 +109,13 @@ async fn connect_and_send_wait(state: &NodeState, master: &RedisConfig) -> Resul
     Ok(opened)
 }
 
-async fn send_wait(state: &NodeState, opened: &ConnectionGuard) -> Result<(), Failure> {
+async fn send_wait(state: &NodeState, opened: &ConnectionGuard) -> Result<(), Fault> {
     // The main connection keeps `echo.lua` loaded, so this one can rely on it.
     script_loading::expect_echo(&opened.connection);
 
     let timeout = query_timeout(state);
     match within(&*state.env, timeout, opened.connection.command("WAIT", wait_arguments())).await {
         Some(reply) => reply.map(drop),
-        None => Err(Failure::new(NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))),
+        None => Err(Fault::not_applied(NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))),
     }
 }

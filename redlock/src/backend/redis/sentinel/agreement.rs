@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::{Naming, Replies, WaitFor, brief_timeout, claims, query_all, query_one};
 use crate::backend::common::addresses::{StrayLog, Wording};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::session::state::NodeState;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
@@ -38,7 +38,7 @@ pub(super) async fn choose(
     state: &NodeState,
     master_name: &str,
     sentinels: &[Endpoint],
-) -> Result<Endpoint, Failure> {
+) -> Result<Endpoint, Fault> {
     // A new client does not wait long for unlisted sentinels, which it may be unable to reach. If
     // they overrule the listed ones later, it connects again, and must then hear them out.
     let is_first = state.failover.current().is_none();
@@ -92,7 +92,7 @@ pub(super) async fn until_contradicted(
     master_name: &str,
     sentinels: &[Endpoint],
     current: &Endpoint,
-) -> Failure {
+) -> Fault {
     let dissent = &state.failover.dissent;
 
     // We connected without waiting for these sentinels, so ask them again now.
@@ -115,7 +115,7 @@ pub(super) async fn until_contradicted(
 
         let comparison = Comparison::run(state, master_name, sentinels, &replies).await;
         if comparison.strays().iter().any(|(_, master)| master == current) {
-            return Failure::new(NodeErrorKind::Unreachable, "most sentinels monitor another master");
+            return Fault::not_applied(NodeErrorKind::Unreachable, "most sentinels monitor another master");
         }
         if let Some(claim) = comparison.claims.iter().flatten().find(|claim| claim.master == *current) {
             state.failover.succession().evidence.record_aliases(current, comparison.aliases_of(claim));
@@ -139,7 +139,7 @@ fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Rep
     for stray in replies.namings.extract_if(.., is_stray) {
         let detail =
             format!("left out, because most sentinels do not agree that the master is {}", stray.master);
-        let failure = Failure::new(NodeErrorKind::Unreachable, detail);
+        let failure = Fault::not_applied(NodeErrorKind::Unreachable, detail);
         replies.rest.failed.push((sentinels[stray.sentinel].clone(), failure));
     }
 }
@@ -171,7 +171,7 @@ impl Comparison {
         comparison
     }
 
-    fn chosen(&self, sentinels: &[Endpoint]) -> Result<&Claim<Endpoint>, Failure> {
+    fn chosen(&self, sentinels: &[Endpoint]) -> Result<&Claim<Endpoint>, Fault> {
         if let Some(conflict) = self.conflict(sentinels) {
             return Err(conflict);
         }
@@ -184,10 +184,10 @@ impl Comparison {
             "the sentinels name different masters ({}), and the current one is down",
             named.join(", ")
         );
-        Err(Failure::new(NodeErrorKind::Unreachable, detail))
+        Err(Fault::not_applied(NodeErrorKind::Unreachable, detail))
     }
 
-    fn conflict(&self, sentinels: &[Endpoint]) -> Option<Failure> {
+    fn conflict(&self, sentinels: &[Endpoint]) -> Option<Fault> {
         let Agreement::Conflict { first, second } = self.choice.agreement else { return None };
         let one = self.claims[first].as_ref()?;
         let other = self.claims[second].as_ref()?;
@@ -255,7 +255,7 @@ mod tests {
             Self { state: idle_state(behind(&sentinels)), masters, sentinels, addresses }
         }
 
-        async fn choose(&self) -> Result<Endpoint, Failure> {
+        async fn choose(&self) -> Result<Endpoint, Fault> {
             choose(&self.state, "main", &self.addresses).await
         }
 

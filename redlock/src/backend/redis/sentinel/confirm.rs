@@ -15,7 +15,7 @@ use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
 use super::{isolation, succession};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::within;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::Connection;
@@ -84,7 +84,7 @@ struct HeldGrant {
     timeout: Duration,
     /// `None` if the write needs no proof that the master has no successor.
     proof: Option<NeededProof>,
-    callback: Box<dyn FnOnce(Result<(), Failure>) + Send>,
+    callback: Box<dyn FnOnce(Result<(), Fault>) + Send>,
 }
 
 /// The proof that the master has no successor, as far as one grant needs it.
@@ -162,7 +162,7 @@ pub(crate) fn send_confirmed(
             _ => None,
         };
 
-        let callback = Box::new(move |result: Result<(), Failure>| match result {
+        let callback = Box::new(move |result: Result<(), Fault>| match result {
             Ok(()) => callback(reply),
             Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
         });
@@ -230,18 +230,14 @@ impl CheckQueue {
 }
 
 /// Confirms the master's writes so far as if they were a renewal with this TTL.
-pub(super) async fn confirm_as_renewal(
-    state: &NodeState,
-    session: &Session,
-    ttl: Ttl,
-) -> Result<(), Failure> {
+pub(super) async fn confirm_as_renewal(state: &NodeState, session: &Session, ttl: Ttl) -> Result<(), Fault> {
     let proof = NeededProof::of(state, session, ttl.get(), Duration::ZERO);
     confirm(state, session, Write::Renewal, ttl.get(), proof).await
 }
 
 /// Confirms the releases and period records sent so far. Fails if a promoted replica may have
 /// missed them.
-pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Failure> {
+pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Fault> {
     // The time to wait for a stopped replica is a fraction of the TTL, so a TTL of zero skips that
     // wait.
     confirm(state, session, Write::Release, Duration::ZERO, None).await
@@ -253,7 +249,7 @@ async fn confirm(
     write: Write,
     ttl: Duration,
     proof: Option<NeededProof>,
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     let (sender, receiver) = oneshot::channel();
     let grant = HeldGrant {
         connection: Arc::clone(&session.connection),
@@ -326,7 +322,7 @@ async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Durati
 }
 
 /// Runs one check, and records the master's replicas.
-async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Failure> {
+async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fault> {
     let session = state.connectivity.now().session().cloned().ok_or_else(ended)?;
     let connection = &session.connection;
 
@@ -335,7 +331,10 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
     let requested_at = state.env.now();
     let Some(info) = within(&*state.env, timeout, read_info(connection, vec!["replication".into()])).await
     else {
-        return Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to INFO within {timeout:.1?}")));
+        return Err(Fault::not_applied(
+            NodeErrorKind::Timeout,
+            format!("no reply to INFO within {timeout:.1?}"),
+        ));
     };
     let MasterInfo { replication_id, predecessor_id, offset, replicas, is_isolated } =
         MasterInfo::parse(&info?)?;
@@ -376,7 +375,7 @@ fn conclude(
     state: &NodeState,
     connection: &Arc<Connection>,
     checked: &CheckedGrant,
-) -> Option<Result<(), Failure>> {
+) -> Option<Result<(), Fault>> {
     if !Arc::ptr_eq(connection, &checked.grant.connection) {
         return Some(Err(ended()));
     }
@@ -455,13 +454,13 @@ fn is_stuck_on_silence(state: &NodeState, checked: &CheckedGrant, decision: &Dec
     }
 }
 
-fn silent_replica() -> Failure {
+fn silent_replica() -> Fault {
     let detail = "a failover may be under way: a replica has left its master, and is not replying; at least one \
          sentinel is not replying either";
-    Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::SilentReplica)
+    Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(Cause::SilentReplica)
 }
 
-fn refusal(objection: &Objection<Endpoint>) -> Failure {
+fn refusal(objection: &Objection<Endpoint>) -> Fault {
     let detail = match objection {
         Objection::Promoted(replica) => format!("a failover is under way: {replica} was promoted"),
         Objection::Reported(replica) => {
@@ -473,11 +472,11 @@ fn refusal(objection: &Objection<Endpoint>) -> Failure {
             format!("a failover may be under way: {replica} has left its master, and does not reply")
         }
     };
-    Failure::new(NodeErrorKind::NotReady, detail)
+    Fault::not_applied(NodeErrorKind::NotReady, detail)
 }
 
-fn ended() -> Failure {
-    Failure::new(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
+fn ended() -> Fault {
+    Fault::not_applied(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<Finding> {
     if let Err(failure) = confirmed
         && failure.cause != Cause::NoReplicas
     {
-        let what = format!("grants no lock now: {}", failure.detail);
+        let what = format!("grants no lock now: {}", failure);
         findings.push(Code::UnconfirmedGrants.warning(what).with_advice("check again in a minute"));
     }
     findings

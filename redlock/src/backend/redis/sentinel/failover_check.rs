@@ -14,7 +14,7 @@ use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
 use super::{Replies, WaitFor, count_processes, identity, query_all, succession};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::within;
 use crate::backend::redis::session::state::NodeState;
 use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
@@ -125,7 +125,7 @@ async fn query_replica(
     state: &NodeState,
     replica: &Endpoint,
     monitored: &[MonitoredReplica],
-) -> Result<String, Failure> {
+) -> Result<String, Fault> {
     let entries = monitored.iter().filter(|entry| entry.address == *replica);
     let silence = entries.map(|entry| entry.silence).min().unwrap_or_default();
 
@@ -136,11 +136,11 @@ async fn query_replica(
 
     match within(&*state.env, SILENT_TIMEOUT, query).await {
         Some(result) => result,
-        None => Err(Failure::new(NodeErrorKind::Timeout, "it does not answer the sentinels either")),
+        None => Err(Fault::not_applied(NodeErrorKind::Timeout, "it does not answer the sentinels either")),
     }
 }
 
-fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Failure) -> Finding {
+fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Fault) -> Finding {
     // Sentinels never forget a replica on their own. After a reset, a sentinel needs some time to
     // rediscover the other servers.
     let advice = format!(

@@ -10,7 +10,7 @@ use fred::interfaces::Resp3Frame;
 use super::listing::read_info;
 use super::{Replies, WaitFor, endpoint, query_all};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::has_replicated;
@@ -157,7 +157,7 @@ impl MasterIdentity {
 }
 
 /// Fails if the server of a new session is not the master that the sentinels monitor.
-pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Result<(), Failure> {
+pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Result<(), Fault> {
     let sentinels @ [_, ..] = state.config.sentinels() else { return Ok(()) };
 
     let has_other_id = state.failover.master().identity.other_id(session).is_some();
@@ -183,11 +183,11 @@ pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Resul
     } else {
         NodeErrorKind::NotReady
     };
-    Err(Failure::new(kind, state.failover.master().identity.mismatch(session)))
+    Err(Fault::not_applied(kind, state.failover.master().identity.mismatch(session)))
 }
 
 /// Completes if the sentinels refute a server that they could not identify when we connected.
-pub(super) async fn until_refuted(state: &NodeState) -> Failure {
+pub(super) async fn until_refuted(state: &NodeState) -> Fault {
     let mut pause = MIN_PAUSE;
     loop {
         sleep(&*state.env, pause).await;
@@ -199,7 +199,7 @@ pub(super) async fn until_refuted(state: &NodeState) -> Failure {
         // The error is transient, because our process may have died unnoticed. The next connection
         // shows which one has the address now.
         if is_open && hear_all(state, &session, Hearing::Complete).await.is_refused() {
-            return Failure::new(
+            return Fault::not_applied(
                 NodeErrorKind::NotReady,
                 state.failover.master().identity.mismatch(&session),
             );

@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::refused_command;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::preflight;
@@ -36,7 +36,7 @@ const MIN_LAG: Duration = Duration::from_secs(2);
 const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write";
 
 /// The error for a grant from an isolated master.
-pub(super) fn refusal() -> Failure {
+pub(super) fn refusal() -> Fault {
     refused_command("writes", NO_REPLICAS)
 }
 
@@ -71,7 +71,7 @@ impl WriteLimit {
             return Self::Off { replicas };
         }
 
-        let query = async { Ok::<_, Failure>(preflight::read_setting(state, session, LAG_SETTING).await) };
+        let query = async { Ok::<_, Fault>(preflight::read_setting(state, session, LAG_SETTING).await) };
         let Ok(Some(text)) = state.dialer.timed("CONFIG GET", query).await else { return Self::Unreadable };
         text.parse().map_or(Self::Unreadable, |seconds| Self::Lag(Duration::from_secs(seconds)))
     }

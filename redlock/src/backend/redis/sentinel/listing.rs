@@ -7,7 +7,7 @@ use fred::types::Value;
 
 use super::endpoint;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::server_reads::info_text;
@@ -44,15 +44,15 @@ pub(super) struct MonitoredReplica {
     pub(super) replica_for: Option<Duration>,
 }
 
-pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> Result<String, Failure> {
+pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> Result<String, Fault> {
     let frame = connection.call_unbounded("INFO", sections).await.of_command("INFO", false)?;
     info_text(&frame).map(str::to_owned)
 }
 
 impl MasterInfo {
-    pub(super) fn parse(info: &str) -> Result<Self, Failure> {
+    pub(super) fn parse(info: &str) -> Result<Self, Fault> {
         if field(info, "role") != Some("master") {
-            return Err(Failure::new(NodeErrorKind::NotReady, "the server is no longer a master"));
+            return Err(Fault::not_applied(NodeErrorKind::NotReady, "the server is no longer a master"));
         }
 
         let lines = (0..MAX_REPLICAS).map_while(|index| field(info, &format!("slave{index}")));

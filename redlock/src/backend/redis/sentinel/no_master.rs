@@ -3,7 +3,7 @@
 use futures::future::join_all;
 
 use crate::backend::common::endpoint::{Endpoint, join};
-use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::backend::common::fault::{Fault, permanent_kind};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::state::NodeState;
@@ -15,26 +15,21 @@ use crate::node::NodeErrorKind;
 pub(super) struct NoMaster {
     /// The sentinels that replied, but do not know a master of that name.
     pub(super) unknown: Vec<Endpoint>,
-    pub(super) failed: Vec<(Endpoint, Failure)>,
+    pub(super) failed: Vec<(Endpoint, Fault)>,
 }
 
 impl NoMaster {
     /// Builds the error for when no sentinel named a master. If the sentinels monitor nothing yet,
     /// they may still be being set up, so the error is transient at first. If they monitor other
     /// masters, the name is wrong.
-    pub(super) async fn explain(
-        self,
-        state: &NodeState,
-        master_name: &str,
-        sentinels: &[Endpoint],
-    ) -> Failure {
+    pub(super) async fn explain(self, state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> Fault {
         let are_empty = self.are_empty(state, master_name).await;
         let failure = self.into_failure(master_name, sentinels);
         if failure.kind != NodeErrorKind::Unsupported || !are_empty {
             return failure;
         }
 
-        lock(&state.failover.unknown_master).forming.failure(failure.detail, state.env.now())
+        lock(&state.failover.unknown_master).forming.failure(failure.to_string(), state.env.now())
     }
 
     /// Whether the sentinels that do not know our master monitor no other one either. The answer is
@@ -53,9 +48,12 @@ impl NoMaster {
         are_empty
     }
 
-    fn into_failure(self, master_name: &str, sentinels: &[Endpoint]) -> Failure {
-        let failed: Vec<_> =
-            self.failed.iter().map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail)).collect();
+    fn into_failure(self, master_name: &str, sentinels: &[Endpoint]) -> Fault {
+        let failed: Vec<_> = self
+            .failed
+            .iter()
+            .map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail()))
+            .collect();
         let failed = failed.join("; ");
 
         // An unknown master name is a configuration mistake, so it counts as a permanent error.
@@ -70,10 +68,10 @@ impl NoMaster {
                  `sentinel monitor` line",
                 join(sentinels)
             );
-            return Failure::new(kind, detail);
+            return Fault::not_applied(kind, detail);
         }
         let detail = format!("no sentinel has named the master `{master_name}`: {failed}");
-        Failure::of_addresses(kind, detail, &self.failed)
+        Fault::of_addresses(kind, detail, &self.failed)
     }
 }
 
@@ -98,13 +96,13 @@ mod tests {
 
     #[test]
     fn error_lists_each_sentinel() {
-        let unreachable = (address(1), Failure::new(NodeErrorKind::Unreachable, "connection refused"));
-        let denied = (address(2), Failure::new(NodeErrorKind::Denied, "NOAUTH"));
+        let unreachable = (address(1), Fault::not_applied(NodeErrorKind::Unreachable, "connection refused"));
+        let denied = (address(2), Fault::not_applied(NodeErrorKind::Denied, "NOAUTH"));
         let failed = vec![unreachable.clone(), denied];
         let failure = NoMaster { unknown: Vec::new(), failed }.into_failure("m", &[]);
         assert_eq!(failure.kind, NodeErrorKind::Denied);
         assert_eq!(
-            failure.detail,
+            failure.to_string(),
             "no sentinel has named the master `m`: h:1: connection refused; h:2: NOAUTH"
         );
         let failure = NoMaster { unknown: Vec::new(), failed: vec![unreachable] }.into_failure("m", &[]);

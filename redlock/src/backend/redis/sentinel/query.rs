@@ -12,7 +12,7 @@ use super::read;
 use super::roster::Peer;
 use super::warnings::{Risk, warn_until_resolved};
 use crate::backend::common::endpoint::{Endpoint, MAX_LISTED};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::state::NodeState;
@@ -66,12 +66,12 @@ pub(super) fn query_one<'a>(
     master_name: &'a str,
     sentinel: &'a Endpoint,
     with_details: bool,
-) -> BoxFuture<'a, Result<SentinelReply, Failure>> {
+) -> BoxFuture<'a, Result<SentinelReply, Fault>> {
     Query { state, master_name, sentinel, with_details, round_at: state.env.now() }.run()
 }
 
 impl<'a> Query<'a> {
-    pub(super) fn run(self) -> BoxFuture<'a, Result<SentinelReply, Failure>> {
+    pub(super) fn run(self) -> BoxFuture<'a, Result<SentinelReply, Fault>> {
         Box::pin(async move {
             let result = self.ask().await;
             if result.is_err() && self.is_listed() {
@@ -89,7 +89,7 @@ impl<'a> Query<'a> {
         self.listed().contains(self.sentinel)
     }
 
-    async fn ask(&self) -> Result<SentinelReply, Failure> {
+    async fn ask(&self) -> Result<SentinelReply, Fault> {
         let Self { state, sentinel, .. } = *self;
         let addresses = state.dialer.resolve(sentinel).await?;
         if self.is_listed() {
@@ -134,7 +134,7 @@ impl<'a> Query<'a> {
         Ok(SentinelReply { process, master: Some(master), replicas, description })
     }
 
-    async fn send(&self, addresses: Vec<SocketAddr>) -> Result<Frames, Failure> {
+    async fn send(&self, addresses: Vec<SocketAddr>) -> Result<Frames, Fault> {
         let Self { state, master_name, .. } = *self;
         let with_peers = !self.is_listed() || state.failover.succession().wants_peers(self.listed());
         let about_master = |subcommand: &'static str| vec![subcommand.into(), master_name.into()];
@@ -168,12 +168,12 @@ impl<'a> Query<'a> {
     }
 
     /// Fails if an announced address leads this client to another sentinel than the announced one.
-    fn check_id(&self, frames: &Frames) -> Result<(), Failure> {
+    fn check_id(&self, frames: &Frames) -> Result<(), Fault> {
         let Some(id) = frames.own_id.as_ref().and_then(reply::text) else { return Ok(()) };
         if self.is_listed() || !self.state.failover.succession().roster.expects_other(self.sentinel, id) {
             return Ok(());
         }
-        Err(Failure::new(
+        Err(Fault::not_applied(
             NodeErrorKind::Unreachable,
             "another sentinel replies than the one that was announced",
         ))
@@ -251,9 +251,9 @@ fn complete_list(replicas: &[MonitoredReplica], frames: &Frames) -> Option<Vec<E
     Some(replicas.iter().map(|replica| replica.address.clone()).collect())
 }
 
-fn with_login_hint(mut failure: Failure) -> Failure {
+fn with_login_hint(mut failure: Fault) -> Fault {
     if failure.kind == NodeErrorKind::Denied {
-        failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
+        failure.remark(" (sentinels have their own login: sentinelPassword or sentinelPasswordFile)");
     }
     failure
 }

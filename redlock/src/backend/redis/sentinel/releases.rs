@@ -21,7 +21,7 @@ use super::confirm::confirm_writes;
 use super::listing::read_info;
 use super::suspects::is_successor;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::codec::failure::{has_reason, server_error};
 use crate::backend::redis::codec::keys;
@@ -186,7 +186,7 @@ fn end_holds(open: &mut VecDeque<SentWrite>) {
     }
 }
 
-async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) -> Result<(), Failure> {
+async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) -> Result<(), Fault> {
     let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
         return Ok(());
@@ -202,7 +202,7 @@ async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) 
 async fn connect_if_promoted(
     state: &NodeState,
     replica: &Endpoint,
-) -> Result<(ConnectionGuard, Hashes), Failure> {
+) -> Result<(ConnectionGuard, Hashes), Fault> {
     let config = state.config.at(replica);
     let credentials = login::credentials(&state.dialer, &config).await?;
     let guard = ConnectionGuard::open(&state.dialer, &config, credentials.as_ref()).await?;
@@ -211,20 +211,20 @@ async fn connect_if_promoted(
     Ok((guard, hashes))
 }
 
-async fn set_up(state: &NodeState, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
+async fn set_up(state: &NodeState, connection: &Arc<Connection>) -> Result<Hashes, Fault> {
     let (info, selected) = join(read_info(connection, Vec::new()), select_database(state, connection)).await;
     let info = info?;
     selected?;
 
     if !is_successor(&info, &state.failover.master().replication_id) {
-        return Err(Failure::new(NodeErrorKind::NotReady, "it was not promoted"));
+        return Err(Fault::not_applied(NodeErrorKind::NotReady, "it was not promoted"));
     }
 
     let bundle = Bundle::new(state, &Server::from_info(&info, &info)?, &Marker::Unguarded);
     bundle.load_if_missing(connection).await
 }
 
-async fn select_database(state: &NodeState, connection: &Connection) -> Result<(), Failure> {
+async fn select_database(state: &NodeState, connection: &Connection) -> Result<(), Fault> {
     match state.config.database() {
         0 => Ok(()),
         database => connection.command("SELECT", vec![i64::from(database).into()]).await.map(drop),
@@ -238,7 +238,7 @@ fn repeat<'a>(
     hashes: &'a Hashes,
     open: &'a mut VecDeque<SentWrite>,
     mut count: usize,
-) -> BoxFuture<'a, Result<(), Failure>> {
+) -> BoxFuture<'a, Result<(), Fault>> {
     Box::pin(async move {
         while count > 0 {
             let window = count.min(WINDOW);
@@ -247,9 +247,12 @@ fn repeat<'a>(
                 calls.push(send(state, connection, hashes, &sent.write));
             }
 
-            let are_final = state.dialer.timed("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
+            let are_final = state.dialer.timed("the releases", join_all(calls).map(Ok::<_, Fault>)).await?;
             if are_final.contains(&false) {
-                return Err(Failure::new(NodeErrorKind::NotReady, "the server has not run all releases"));
+                return Err(Fault::not_applied(
+                    NodeErrorKind::NotReady,
+                    "the server has not run all releases",
+                ));
             }
 
             open.drain(..window);

@@ -8,7 +8,7 @@ use super::no_master::NoMaster;
 use super::query::SentinelReply;
 use super::roster;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 
 /// The replies of several sentinels.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(super) struct Replies {
 pub(super) struct Others {
     pub(super) asked: Vec<Endpoint>,
     pub(super) ended: usize,
-    pub(super) failed: Vec<(Endpoint, Failure)>,
+    pub(super) failed: Vec<(Endpoint, Fault)>,
 }
 
 impl Others {
@@ -65,7 +65,7 @@ impl Replies {
         &mut self,
         sentinel: usize,
         address: &Endpoint,
-        reply: Result<SentinelReply, Failure>,
+        reply: Result<SentinelReply, Fault>,
     ) {
         match reply {
             Ok(SentinelReply { master: Some(master), process, replicas, description }) => {
@@ -78,7 +78,7 @@ impl Replies {
         }
     }
 
-    pub(super) fn record_other(&mut self, address: Endpoint, reply: Result<SentinelReply, Failure>) {
+    pub(super) fn record_other(&mut self, address: Endpoint, reply: Result<SentinelReply, Fault>) {
         self.others.ended += 1;
         match reply {
             Ok(SentinelReply { master: Some(master), process, replicas, .. }) => {

@@ -11,7 +11,7 @@ use futures::future::join_all;
 
 use super::{WaitFor, query_all, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Instant;
@@ -73,7 +73,7 @@ fn max_ttl(session: &Session) -> Option<Duration> {
 
 /// Fails unless this server may get a new marker. In that case, asks the sentinels and the master
 /// again.
-pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
+pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Fault> {
     if !state.config.topology.has_sentinels() {
         return Ok(());
     }
@@ -88,18 +88,18 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Failure> {
         "its quarantine begins once more than half of the sentinels, and of those in addrs, name it as the master; {}",
         how_to_reach_sentinels(state)
     );
-    Err(Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels))
+    Err(Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels))
 }
 
 /// The error for a grant or renewal whose proof has not arrived.
-pub(super) fn refusal(state: &NodeState) -> Failure {
+pub(super) fn refusal(state: &NodeState) -> Fault {
     let detail = format!(
         "this master may have been replaced: fewer than half of the sentinels, or of those in addrs, have confirmed it \
          in time, and a replica is missing, is unannounced, has just returned or cannot be queried by this client; \
          {}. If they are only distant, raise nodeTimeout, or set maxExpiration 15 s above the TTL",
         how_to_reach_sentinels(state)
     );
-    Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
+    Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)
 }
 
 /// A reset during a partition makes the sentinels forget a former master that still grants locks.

@@ -12,7 +12,7 @@ use super::roster::MAX_OTHERS;
 use super::warnings::{Risk, warn_until_resolved};
 use super::{Query, SentinelReply, poll_pause, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::codec::server_info::{field, has_replicated};
 use crate::backend::redis::session::state::NodeState;
@@ -119,7 +119,7 @@ fn with_other_sentinels(state: &NodeState, listed: &[Endpoint]) -> Vec<Endpoint>
 
 /// Converts the result of a query to a sentinel into a report. `result` is `None` after a timeout.
 fn report_of_query(
-    result: Option<&Result<SentinelReply, Failure>>,
+    result: Option<&Result<SentinelReply, Fault>>,
     master: &Endpoint,
     suspect: &Endpoint,
 ) -> SentinelReport {
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn timeout_shows_no_stopped_sentinel() {
-        let timeout = Err(Failure::new(NodeErrorKind::Timeout, "no reply"));
+        let timeout = Err(Fault::not_applied(NodeErrorKind::Timeout, "no reply"));
         assert_eq!(report_of_query(Some(&timeout), &local(1), &local(2)), SentinelReport::Unknown);
     }
 
@@ -348,7 +348,8 @@ mod tests {
             (Cause::MemberRefused, SentinelReport::Unknown),
             (Cause::CannotServe, SentinelReport::Unknown),
         ] {
-            let failure = Failure::new(NodeErrorKind::Unreachable, "connection refused").with_cause(cause);
+            let failure =
+                Fault::not_applied(NodeErrorKind::Unreachable, "connection refused").with_cause(cause);
             assert_eq!(report_of_query(Some(&Err(failure)), &local(1), &local(2)), expected);
         }
     }

@@ -15,7 +15,7 @@ use super::marker::Marker;
 use super::roster;
 use super::server_reads::SettingReplies;
 use super::state::NodeState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::marker_text::Text;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::codec::failure::not_redis;
@@ -77,7 +77,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Parses the replies for [`SETTINGS`].
-    pub(crate) fn of(replies: &SettingReplies) -> Result<Self, Failure> {
+    pub(crate) fn of(replies: &SettingReplies) -> Result<Self, Fault> {
         let advice =
             "trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off";
         let [has_aof, fsync, pauses, io_threads, repair_limit] =
@@ -116,7 +116,7 @@ impl Settings {
     }
 }
 
-pub(crate) async fn read_settings(connection: &Connection) -> Result<Settings, Failure> {
+pub(crate) async fn read_settings(connection: &Connection) -> Result<Settings, Fault> {
     Settings::of(&SettingReplies::read(connection, SETTINGS.into()).await)
 }
 
@@ -137,7 +137,7 @@ pub(crate) fn sign<'a>(
     hashes: &'a Hashes,
     marker: &'a Marker,
     mode: AofMode,
-) -> BoxFuture<'a, Result<(), Failure>> {
+) -> BoxFuture<'a, Result<(), Fault>> {
     Box::pin(async move {
         let Some(arguments) = sign_arguments(server, hashes, marker, mode) else { return Ok(()) };
         connection.command("EVALSHA", arguments).await.map(drop)
@@ -216,7 +216,7 @@ pub(crate) struct Replay {
     now: u64,
 }
 
-pub(crate) fn read_replay(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Replay, Failure>> {
+pub(crate) fn read_replay(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Replay, Fault>> {
     Box::pin(async move {
         let (roster, signature, info, time) = join4(
             roster::read(connection),

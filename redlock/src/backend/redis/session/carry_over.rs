@@ -10,7 +10,7 @@ use super::marker::{self, Marker, MarkerUpdate};
 use super::script_loading::Bundle;
 use super::state::NodeState;
 use super::{aof, script_loading};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::marker_change::QuarantineTimes;
 use crate::backend::common::marker_text::{self, Text};
 use crate::backend::redis::codec::reply;
@@ -29,7 +29,7 @@ pub(crate) fn carry_over<'a>(
     state: &'a NodeState,
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
-) -> BoxFuture<'a, Result<Marker, Failure>> {
+) -> BoxFuture<'a, Result<Marker, Fault>> {
     Box::pin(async move {
         let Facts { server, marker, .. } = facts;
         let text = match marker {
@@ -68,7 +68,7 @@ async fn must_keep_text(
     connection: &Connection,
     facts: &Facts,
     text: &Text,
-) -> Result<bool, Failure> {
+) -> Result<bool, Fault> {
     let server = &facts.server;
 
     // Another process has no scripts for the old text, and a wrong claim to be synced must not stay.
@@ -99,7 +99,7 @@ async fn has_kept_data(
     connection: &Arc<Connection>,
     facts: &Facts,
     earlier: &Text,
-) -> Result<bool, Failure> {
+) -> Result<bool, Fault> {
     let server = &facts.server;
 
     // Without a restart, only replication can have replaced the data.
@@ -131,7 +131,7 @@ async fn update(
     marker: &Marker,
     text: &Text,
     is_synced: bool,
-) -> Result<Marker, Failure> {
+) -> Result<Marker, Fault> {
     let script = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &state.protections));
     let update = MarkerUpdate {
         expected: marker.stored().cloned().unwrap_or_default(),
@@ -161,7 +161,7 @@ async fn may_have_followed(
     connection: &Arc<Connection>,
     server: &Server,
     max_ttl: Duration,
-) -> Result<bool, Failure> {
+) -> Result<bool, Fault> {
     if server.was_promoted {
         return Ok(true);
     }

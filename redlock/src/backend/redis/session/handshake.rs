@@ -29,7 +29,7 @@ use super::script_loading::{Bundle, ScriptSetup, has_general_receipt, load_echo}
 use super::server_reads::{SettingReplies, read_clock, read_server, read_time};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::reply::{self, ScriptReply};
@@ -52,7 +52,7 @@ pub(crate) struct Facts {
     pub(crate) aof: AofMode,
     /// Only read with `trustAof`, and not for a node's first session. A failure is ignored unless
     /// the server has restarted.
-    pub(crate) replay: Option<Result<aof::Replay, Failure>>,
+    pub(crate) replay: Option<Result<aof::Replay, Fault>>,
     clock: ClockReading,
     /// Whether the general receipt was called, and is missing.
     lacks_receipt: bool,
@@ -77,8 +77,8 @@ pub(crate) fn set_up<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
-    login: BoxFuture<'a, Result<(), Failure>>,
-) -> BoxFuture<'a, Result<Session, Failure>> {
+    login: BoxFuture<'a, Result<(), Fault>>,
+) -> BoxFuture<'a, Result<Session, Fault>> {
     Box::pin(async move {
         // Only a failed login may end the join early, because its error explains why the reads fail
         // too.
@@ -119,7 +119,7 @@ pub(crate) fn set_up<'a>(
 
         let session = new_session(config, connection, facts, opened);
         if session.server.missing_id().is_some() {
-            let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
+            let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Fault>);
             state.dialer.timed("the test for shards", detection).await?;
         }
         Ok(session)
@@ -149,7 +149,7 @@ async fn open_with_loaded_scripts(
     connection: &Arc<Connection>,
     facts: &Facts,
     bundle: &Bundle,
-) -> Result<Option<Opened>, Failure> {
+) -> Result<Option<Opened>, Fault> {
     if !is_ordinary(state, facts) {
         let test = open(state, connection, facts, bundle, bundle.prepare_test());
         return state.dialer.timed("the test for the scripts", test).await;
@@ -181,10 +181,10 @@ fn is_ordinary(state: &NodeState, facts: &Facts) -> bool {
 /// giving up and loading again, the server would stay too slow for any of them to succeed.
 pub(super) async fn with_load_timeout<T>(
     state: &NodeState,
-    load: BoxFuture<'_, Result<T, Failure>>,
-) -> Result<T, Failure> {
+    load: BoxFuture<'_, Result<T, Fault>>,
+) -> Result<T, Fault> {
     let factor = state.load_timeout_factor.load(Ordering::Relaxed);
-    let in_time = state.dialer.timed_long(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
+    let in_time = state.dialer.timed_long(factor, "SCRIPT LOAD", load.map(Ok::<_, Fault>)).await;
 
     let next_factor = if in_time.is_ok() { 1 } else { MAX_TIMEOUT_FACTOR.min(factor * 4) };
     state.load_timeout_factor.store(next_factor, Ordering::Relaxed);
@@ -196,7 +196,7 @@ fn read_facts<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
-) -> BoxFuture<'a, Result<Facts, Failure>> {
+) -> BoxFuture<'a, Result<Facts, Fault>> {
     Box::pin(async move {
         let is_new = state.is_new.load(Ordering::Relaxed);
         let has_failed = state.has_failed.load(Ordering::Relaxed);
@@ -299,19 +299,19 @@ fn setting_names(state: &NodeState, trusts_aof: bool, reads_ahead: bool) -> Vec<
 }
 
 /// The last command of a round trip, whose reply is for [`require_same_process`].
-fn read_process(connection: &Connection) -> BoxFuture<'_, Result<Resp3Frame, Failure>> {
+fn read_process(connection: &Connection) -> BoxFuture<'_, Result<Resp3Frame, Fault>> {
     connection.command("INFO", vec!["server".into()])
 }
 
 /// Fails if a proxy has switched the connection to another server since `server` was read. The
 /// replies may then describe either server, and the new one must not run the other's scripts.
-fn require_same_process(server: &Server, info: &Resp3Frame) -> Result<(), Failure> {
+fn require_same_process(server: &Server, info: &Resp3Frame) -> Result<(), Fault> {
     if reply::text(info).is_some_and(|info| server.is_described_by(info)) {
         return Ok(());
     }
 
     let detail = "another server took over while the connection was being set up";
-    Err(Failure::new(NodeErrorKind::NotReady, detail))
+    Err(Fault::not_applied(NodeErrorKind::NotReady, detail))
 }
 
 /// Runs an optional part of a pipeline. The result is `None` if it was skipped.
@@ -326,7 +326,7 @@ fn open<'a>(
     facts: &'a Facts,
     bundle: &'a Bundle,
     scripts: ScriptSetup,
-) -> BoxFuture<'a, Result<Option<Opened>, Failure>> {
+) -> BoxFuture<'a, Result<Option<Opened>, Fault>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
 

@@ -7,7 +7,7 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, join3};
 
 use super::roster;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::marker_change::QuarantineTimes;
 use crate::backend::common::marker_text::{self, MarkerState};
 use crate::backend::redis::codec::failure::not_redis;
@@ -50,13 +50,13 @@ pub(crate) fn compare(stored: String, run_id: &str, master_replid: &str) -> Mark
 pub(crate) fn read<'a>(
     connection: &'a Arc<Connection>,
     server: &'a Server,
-) -> BoxFuture<'a, Result<Marker, Failure>> {
+) -> BoxFuture<'a, Result<Marker, Fault>> {
     Box::pin(async move { Ok(compare(read_text(connection).await?, &server.run_id, &server.history)) })
 }
 
 /// Reads the stored marker, which is empty if there is none. Fails if a newer version of this
 /// library wrote it.
-pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Failure> {
+pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fault> {
     let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(unreadable)?;
     let stored = match &frame {
         Resp3Frame::Null => "",
@@ -68,19 +68,19 @@ pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fa
             "its marker ({}) was written by a later version of this library; update this client",
             keys::MARKER
         );
-        return Err(Failure::new(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
+        return Err(Fault::not_applied(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
     }
     Ok(stored.to_owned())
 }
 
-fn unreadable(failure: Failure) -> Failure {
+fn unreadable(failure: Fault) -> Fault {
     let kind = match failure.kind {
         // This is not a lock's key, so treat the error as transient. The node works again as soon
         // as someone deletes the key.
         NodeErrorKind::WrongType => NodeErrorKind::NotReady,
         kind => kind,
     };
-    Failure { kind, ..failure.about(&format!("its marker ({}) cannot be read", keys::MARKER)) }
+    failure.with_kind(kind).about(&format!("its marker ({}) cannot be read", keys::MARKER))
 }
 
 /// The call that compares the marker and reads the counter bound.
@@ -91,10 +91,10 @@ pub(crate) fn probe_call(hashes: &Hashes) -> ScriptCall {
 /// The keys that a probe reads. A node's first round trip reads them with plain commands, because
 /// the hash of `probe.lua` depends on its replies.
 pub(crate) struct Counters {
-    roster: Result<Option<Vec<u8>>, Failure>,
-    top: Result<Resp3Frame, Failure>,
+    roster: Result<Option<Vec<u8>>, Fault>,
+    top: Result<Resp3Frame, Fault>,
     /// The marker, read last.
-    marker: Result<String, Failure>,
+    marker: Result<String, Fault>,
 }
 
 /// Must follow the reads of the server's time and of its marker.

@@ -23,7 +23,7 @@ use super::aof::{IO_THREADS, judge_restart, may_reply_early, read_replay, read_s
 use super::marker::{self, Marker};
 use super::server_reads::{SettingReplies, info_text, read_clock};
 use super::state::{NodeState, Session};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::{RedisConfig, acl};
@@ -74,7 +74,7 @@ pub(crate) fn settings_to_read_ahead(config: &RedisConfig) -> Vec<&'static str> 
 
 /// The replies for a [`Preview`], from a round trip that does not know the server yet.
 pub(crate) struct EarlyReplies {
-    info: Result<Resp3Frame, Failure>,
+    info: Result<Resp3Frame, Fault>,
     /// The result for the [`tested_commands`], followed by the [`optional_commands`].
     checked: Option<Checked>,
     /// Whether the default user affects who can access this server.
@@ -155,7 +155,7 @@ pub(crate) struct Readings {
     /// setting that could not be read.
     may_reply_early: bool,
     /// The server's error reply to a test write, if it refused that write.
-    refusal: Option<Failure>,
+    refusal: Option<Fault>,
     /// The permissions that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
     /// The commands that the scripts need and the server does not have.
@@ -174,10 +174,10 @@ impl Readings {
         config: &RedisConfig,
         server: &Server,
         info: &Resp3Frame,
-        checked: Result<CheckResult, Failure>,
+        checked: Result<CheckResult, Fault>,
         settings: Settings,
         user: DefaultUserReadings,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, Fault> {
         // The server may have become a replica since it was last identified.
         let info = info_text(info)?.to_owned();
         Server::from_info(&info, &info)?;
@@ -218,7 +218,7 @@ fn tested_commands(config: &RedisConfig) -> Vec<Vec<Value>> {
 async fn complete_preview(
     state: &NodeState,
     session: &Session,
-) -> Result<(Vec<ClockReading>, Readings), Failure> {
+) -> Result<(Vec<ClockReading>, Readings), Fault> {
     let Session { config, connection, server, .. } = session;
     let (mut clocks, permissions) = match take_recent_preview(state, session) {
         Some(Preview { clocks, readings: Some(readings), .. }) => return Ok((clocks, readings)),
@@ -258,7 +258,7 @@ fn round_trips(clocks: &[ClockReading]) -> Vec<Duration> {
 }
 
 /// Reads the server's settings, and returns the findings on them.
-pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Examination, Failure> {
+pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Examination, Fault> {
     let (clocks, readings) = complete_preview(state, session).await?;
     let client = Client {
         user: state.config.server.access.login.username.as_deref().unwrap_or("default"),
@@ -307,7 +307,7 @@ pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'s
 
 /// Reports why `trustAof` does not trust a restarted server. This only works until the quarantine
 /// starts, because its new marker replaces the evidence.
-async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<Finding>, Failure> {
+async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<Finding>, Fault> {
     let Session { connection, server, marker, .. } = session;
     let Marker::Unmarked { earlier: Some(text), .. } = marker else { return Ok(None) };
     let has_restarted = text.process != server.run_id;
@@ -335,7 +335,7 @@ fn read<'a>(
     connection: &'a Arc<Connection>,
     server: &'a Server,
     permissions: &'a CheckResult,
-) -> BoxFuture<'a, Result<Readings, Failure>> {
+) -> BoxFuture<'a, Result<Readings, Fault>> {
     Box::pin(async move {
         let key = permissions::main_key(&state.config);
         let check = check::check(connection, server, key, tested_commands(&state.config));

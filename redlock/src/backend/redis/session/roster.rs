@@ -7,14 +7,14 @@ use fred::types::Value;
 use futures::future::BoxFuture;
 
 use super::script_loading;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::transport::connection::Connection;
 use crate::node::{Effect, NodeErrorKind};
 
 /// The stored roster. `None` if the user may not read it, which preflight reports.
-pub(crate) fn read(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Option<Vec<u8>>, Failure>> {
+pub(crate) fn read(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Option<Vec<u8>>, Fault>> {
     Box::pin(async move {
         match connection.command("GET", vec![keys::ROSTER.into()]).await {
             Ok(frame) => text(frame).map(Some),
@@ -30,7 +30,7 @@ pub(crate) async fn swap(
     connection: &Arc<Connection>,
     expected: &[u8],
     new: &[u8],
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, Fault> {
     // The roster rarely changes, so its script is loaded on demand.
     let hash =
         script_loading::load(connection, include_str!("../codec/scripts/roster.lua").to_owned()).await?;
@@ -46,7 +46,7 @@ pub(crate) async fn swap(
     text(reply.map_err(|failure| failure.with_effect(Effect::Unknown))?)
 }
 
-fn text(frame: Resp3Frame) -> Result<Vec<u8>, Failure> {
+fn text(frame: Resp3Frame) -> Result<Vec<u8>, Fault> {
     match frame {
         Resp3Frame::Null => Ok(Vec::new()),
         Resp3Frame::BlobString { data, .. } => Ok(data.to_vec()),

@@ -21,7 +21,7 @@ use futures::future::{BoxFuture, join, try_join_all};
 use super::marker::Marker;
 use super::state::NodeState;
 use super::{aof, preflight};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::{Hashes, Script, ScriptInputs, hash_of};
@@ -108,7 +108,7 @@ impl Bundle {
         &self,
         connection: &Arc<Connection>,
         setup: ScriptSetup,
-    ) -> Result<Option<Hashes>, Failure> {
+    ) -> Result<Option<Hashes>, Fault> {
         match setup {
             ScriptSetup::Test(receipt) => {
                 Ok(has_receipt(connection, receipt).await.then(|| self.hashes.clone()))
@@ -122,7 +122,7 @@ impl Bundle {
     }
 
     /// Loads the scripts unless the server has them, and returns their hashes.
-    pub(crate) async fn load_if_missing(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
+    pub(crate) async fn load_if_missing(&self, connection: &Arc<Connection>) -> Result<Hashes, Fault> {
         if let Some(hashes) = self.run(connection, self.prepare_test()).await? {
             return Ok(hashes);
         }
@@ -133,7 +133,7 @@ impl Bundle {
 
     /// Loads the scripts ahead of their marker. Returns `false` if the server is too full for any of
     /// them.
-    pub(crate) async fn preload(&self, connection: &Connection) -> Result<bool, Failure> {
+    pub(crate) async fn preload(&self, connection: &Connection) -> Result<bool, Fault> {
         let load = |text: String| connection.command("SCRIPT", vec!["LOAD".into(), text.into()]);
         match try_join_all(self.scripts().into_iter().map(load)).await {
             Ok(_) => Ok(true),
@@ -180,7 +180,7 @@ pub(crate) fn expect_echo(connection: &Connection) {
     connection.set_echo_script(Some(hash_of(ECHO)));
 }
 
-pub(crate) async fn load_echo(connection: &Arc<Connection>) -> Result<Str, Failure> {
+pub(crate) async fn load_echo(connection: &Arc<Connection>) -> Result<Str, Fault> {
     load(connection, ECHO.to_owned()).await
 }
 
@@ -189,7 +189,7 @@ pub(crate) async fn load_and_call<F: Future>(
     connection: &Arc<Connection>,
     text: String,
     call: impl Fn(Str) -> F,
-) -> Result<F::Output, Failure> {
+) -> Result<F::Output, Fault> {
     let expected = hash_of(&text);
     let (hash, reply) = join(load(connection, text), call(expected.clone())).await;
     let hash = hash?;
@@ -201,7 +201,7 @@ pub(crate) async fn load_and_call<F: Future>(
 /// Loads a script and returns its hash. A server that is out of memory may refuse the load (Valkey
 /// after 9.1), but still runs the scripts that it already has. In that case this returns the
 /// computed hash, so that locks can still be renewed and released over a new connection.
-pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, Result<Str, Failure>> {
+pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, Result<Str, Fault>> {
     Box::pin(async move {
         let text = Str::from(text);
         let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;

@@ -6,7 +6,7 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, join, join_all};
 
 use super::state::NodeState;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
@@ -14,7 +14,7 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::node::ClockReading;
 
 /// Reads the server's clock, even if the connection has reached its limit of pending requests.
-pub(crate) async fn read_clock(state: &NodeState, connection: &Connection) -> Result<ClockReading, Failure> {
+pub(crate) async fn read_clock(state: &NodeState, connection: &Connection) -> Result<ClockReading, Fault> {
     let (reading, _) = read_time(state, connection).await?;
     Ok(reading)
 }
@@ -23,7 +23,7 @@ pub(crate) async fn read_clock(state: &NodeState, connection: &Connection) -> Re
 pub(crate) fn read_time<'a>(
     state: &'a NodeState,
     connection: &'a Connection,
-) -> BoxFuture<'a, Result<(ClockReading, u64), Failure>> {
+) -> BoxFuture<'a, Result<(ClockReading, u64), Fault>> {
     Box::pin(async move {
         let sent = state.env.now();
         let frame = connection.call_unbounded("TIME", Vec::new()).await.of_command("TIME", false)?;
@@ -34,7 +34,7 @@ pub(crate) fn read_time<'a>(
 }
 
 /// Reads the server's identity. Fails if it cannot be a node.
-pub(crate) fn read_server(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server, Failure>> {
+pub(crate) fn read_server(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server, Fault>> {
     Box::pin(async move {
         let (server, replication) = join(
             connection.command("INFO", vec!["server".into()]),
@@ -49,7 +49,7 @@ pub(crate) fn read_server(connection: &Arc<Connection>) -> BoxFuture<'_, Result<
 }
 
 /// The replies to `CONFIG GET`, by the name of the setting.
-pub(crate) struct SettingReplies(Vec<(&'static str, Result<Resp3Frame, Failure>)>);
+pub(crate) struct SettingReplies(Vec<(&'static str, Result<Resp3Frame, Fault>)>);
 
 impl SettingReplies {
     /// Sends one command for each setting, because Redis 6 accepts only one name. All of them are
@@ -62,16 +62,16 @@ impl SettingReplies {
         })
     }
 
-    pub(crate) fn get(&self, name: &str) -> Result<&Resp3Frame, Failure> {
+    pub(crate) fn get(&self, name: &str) -> Result<&Resp3Frame, Fault> {
         let entry = self.0.iter().find(|(known, _)| *known == name);
         debug_assert!(entry.is_some(), "the setting {name} was not requested");
 
         let Some((_, reply)) = entry else { return Err(not_redis("a setting was not requested")) };
-        reply.as_ref().map_err(Failure::clone)
+        reply.as_ref().map_err(Fault::clone)
     }
 }
 
 /// The text of a reply to INFO.
-pub(crate) fn info_text(frame: &Resp3Frame) -> Result<&str, Failure> {
+pub(crate) fn info_text(frame: &Resp3Frame) -> Result<&str, Fault> {
     reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"))
 }

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use super::marker::Marker;
 use super::preflight::Preview;
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::Connectivity;
 use crate::backend::common::silence::Ttls;
 use crate::backend::redis::codec::scripts::Hashes;
@@ -66,8 +66,8 @@ pub(crate) trait MemberCheck: Send + Sync {
     fn verify<'a>(
         &'a self,
         session: &'a Session,
-        slots: Option<Result<Resp3Frame, Failure>>,
-    ) -> BoxFuture<'a, Result<(), Failure>>;
+        slots: Option<Result<Resp3Frame, Fault>>,
+    ) -> BoxFuture<'a, Result<(), Fault>>;
 
     /// Whether any server at this address has proved to be a member.
     fn is_confirmed(&self) -> bool;

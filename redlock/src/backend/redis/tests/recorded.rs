@@ -59,7 +59,7 @@ fn every_version_is_identified() {
         assert!(server.accepts_batches() && server.process().is_some() && !server.was_promoted, "{server:?}");
 
         assert!(with_role("promoted").unwrap().was_promoted, "{name}");
-        assert!(with_role("replica").unwrap_err().detail.contains("a replica of 127.0.0.1:"), "{name}");
+        assert!(with_role("replica").unwrap_err().to_string().contains("a replica of 127.0.0.1:"), "{name}");
     }
 }
 

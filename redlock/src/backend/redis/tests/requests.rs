@@ -3,7 +3,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::server::*;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::code;
@@ -135,7 +135,7 @@ async fn reply_that_is_read_after_its_connection_has_ended_sets_no_clock() {
     assert!(unread.as_mut().now_or_never().is_none());
     eventually(|| !session.connection.has_pending()).await;
 
-    session.connection.close(Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
+    session.connection.close(Fault::not_applied(NodeErrorKind::Unreachable, "closed by the test"));
     node.node_clock().begin_anew();
     unread.now_or_never().unwrap().unwrap();
     assert_eq!(node.clock(), None);

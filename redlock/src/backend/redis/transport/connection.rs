@@ -31,7 +31,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Notify, oneshot};
 
 use crate::backend::common::dial::{Dialer, Stream};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::{Control, ControlRequest};
 use crate::backend::redis::codec::failure::{closed_early, has_reason, refused_command};
 use crate::backend::redis::codec::operation::Operation;
@@ -81,9 +81,9 @@ pub(crate) struct Connection {
     base: AtomicU64,
     /// The error with which the server refused the latest `SCRIPT LOAD`, if the reason was that it
     /// does not accept writes.
-    script_refusal: Mutex<Option<Failure>>,
+    script_refusal: Mutex<Option<Fault>>,
     /// Why the connection ended, once it has.
-    closed: OnceLock<Failure>,
+    closed: OnceLock<Fault>,
     closing: Notify,
     pub(crate) control: Control,
 }
@@ -103,7 +103,7 @@ pub(crate) enum Outcome<T = Resp3Frame> {
     /// The server's reply, which may be an error.
     Replied(T),
     /// Not sent, because the connection had ended or too many requests were pending.
-    NotSent(Failure),
+    NotSent(Fault),
     /// Possibly sent, and the connection ended without a reply.
     Lost(String),
     /// The request timed out after waiting this long.
@@ -114,17 +114,17 @@ pub(crate) enum Outcome<T = Resp3Frame> {
 pub(crate) fn open<'a>(
     config: &'a RedisConfig,
     dialer: &'a Dialer,
-) -> BoxFuture<'a, Result<(Arc<Connection>, Reader), Failure>> {
+) -> BoxFuture<'a, Result<(Arc<Connection>, Reader), Fault>> {
     Box::pin(async move {
         let (stream, peer) = open_stream(config, dialer).await?;
         Ok(Connection::new(dialer, stream, peer))
     })
 }
 
-pub(crate) async fn open_stream(config: &RedisConfig, dialer: &Dialer) -> Result<(Stream, Peer), Failure> {
+pub(crate) async fn open_stream(config: &RedisConfig, dialer: &Dialer) -> Result<(Stream, Peer), Fault> {
     #[cfg(windows)]
     if config.socket.is_some() {
-        return Err(Failure::unix_only("a Unix socket"));
+        return Err(Fault::unix_only("a Unix socket"));
     }
     #[cfg(unix)]
     if let Some(path) = &config.socket {
@@ -281,7 +281,7 @@ impl Connection {
 
     /// Locks the output, or fails if the connection has ended. The connection cannot be closed
     /// while the guard is held.
-    fn open_output(&self) -> Result<MutexGuard<'_, Output>, Failure> {
+    fn open_output(&self) -> Result<MutexGuard<'_, Output>, Fault> {
         let output = lock(&self.output);
         match self.closed.get() {
             Some(why) => Err(why.clone()),
@@ -290,11 +290,11 @@ impl Connection {
     }
 
     /// Like [`open_output`](Self::open_output), but also fails if too many requests are pending.
-    fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Failure> {
+    fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Fault> {
         let output = self.open_output()?;
         if output.queue.is_full() {
             let detail = format!("{MAX_PENDING} requests are already waiting for this node's replies");
-            return Err(Failure::new(NodeErrorKind::Overloaded, detail));
+            return Err(Fault::not_applied(NodeErrorKind::Overloaded, detail));
         }
         Ok(output)
     }
@@ -352,7 +352,7 @@ impl Connection {
 
     /// Closes the connection and fails all pending requests. Operations that are still waiting for
     /// their batch are never sent. Only the first reason is kept.
-    pub(crate) fn close(&self, why: Failure) {
+    pub(crate) fn close(&self, why: Fault) {
         let mut output = lock(&self.output);
         let was_closed = self.closed.set(why.clone()).is_err();
         if was_closed {
@@ -370,12 +370,12 @@ impl Connection {
     }
 
     /// Why the connection ended, or `None` if it is still open.
-    pub(crate) fn end(&self) -> Option<&Failure> {
+    pub(crate) fn end(&self) -> Option<&Fault> {
         self.closed.get()
     }
 
     /// Completes when the connection has ended, and returns the reason.
-    pub(crate) async fn ended(&self) -> Failure {
+    pub(crate) async fn ended(&self) -> Fault {
         loop {
             // Created before the check, so that a close in between is not missed.
             let closing = self.closing.notified();
@@ -398,23 +398,23 @@ impl Connection {
 
     /// The error with which the server refused to load scripts, if it did. This happens when it is
     /// out of memory.
-    pub(crate) fn script_refusal(&self) -> Option<Failure> {
+    pub(crate) fn script_refusal(&self) -> Option<Fault> {
         lock(&self.script_refusal).clone()
     }
 
     /// Records the result of loading a script.
-    pub(crate) fn set_script_refusal(&self, refusal: Option<Failure>) {
+    pub(crate) fn set_script_refusal(&self, refusal: Option<Fault>) {
         *lock(&self.script_refusal) = refusal;
     }
 
-    /// Sends a command, and turns an error reply into a `Failure`. Every failure has
+    /// Sends a command, and turns an error reply into a `Fault`. Every failure has
     /// `Effect::None`, even if the command may have run. A caller that depends on the effect must
     /// correct it.
     pub(crate) fn command(
         &self,
         name: &'static str,
         arguments: Vec<Value>,
-    ) -> BoxFuture<'_, Result<Resp3Frame, Failure>> {
+    ) -> BoxFuture<'_, Result<Resp3Frame, Fault>> {
         Box::pin(async move { self.call(name, arguments).await.of_command(name, self.replies() == 0) })
     }
 }
@@ -423,7 +423,7 @@ impl Outcome {
     /// Converts the outcome of the command `name` into a result. Every failure has `Effect::None`,
     /// even if the command may have run. `is_first` means that the server has never replied on this
     /// connection.
-    pub(crate) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Failure> {
+    pub(crate) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Fault> {
         match self {
             Self::Replied(frame) => match reply::error(&frame) {
                 None => Ok(frame),
@@ -434,11 +434,12 @@ impl Outcome {
             // The server has replied before, so leave out the hint that it may not be Redis.
             Self::Lost(why) => {
                 let detail = format!("the connection ended before the reply to {name}: {why}");
-                Err(Failure::new(NodeErrorKind::Unreachable, detail))
+                Err(Fault::not_applied(NodeErrorKind::Unreachable, detail))
             }
-            Self::GivenUp(waited) => {
-                Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {waited:.1?}")))
-            }
+            Self::GivenUp(waited) => Err(Fault::not_applied(
+                NodeErrorKind::Timeout,
+                format!("no reply to {name} within {waited:.1?}"),
+            )),
         }
     }
 }

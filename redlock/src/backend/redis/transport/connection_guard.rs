@@ -12,7 +12,7 @@ use super::login;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::Task;
 use crate::backend::redis::codec::failure::is_final;
 use crate::backend::redis::config::RedisConfig;
@@ -43,7 +43,7 @@ impl ConnectionGuard {
         dialer: &'a Dialer,
         config: &'a RedisConfig,
         credentials: Option<&'a Credentials>,
-    ) -> BoxFuture<'a, Result<Self, Failure>> {
+    ) -> BoxFuture<'a, Result<Self, Fault>> {
         Box::pin(async move {
             let (connection, reader) = connection::open(config, dialer).await?;
             let opened = Self::start(dialer, connection, reader, ignore_clock);
@@ -60,7 +60,7 @@ impl ConnectionGuard {
         server: &'a Endpoint,
         addresses: Vec<SocketAddr>,
         credentials: Option<&'a Credentials>,
-    ) -> BoxFuture<'a, Result<(Self, SocketAddr), Failure>> {
+    ) -> BoxFuture<'a, Result<(Self, SocketAddr), Fault>> {
         Box::pin(async move {
             let (stream, address) = dialer.open_at(server, addresses).await?;
             let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
@@ -86,7 +86,7 @@ impl ConnectionGuard {
         &self,
         dialer: &Dialer,
         credentials: Option<&Credentials>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Fault> {
         #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
         let Peer::Tcp(address) = self.connection.peer else { return Ok(()) };
 
@@ -107,21 +107,21 @@ impl ConnectionGuard {
         &'a self,
         dialer: &'a Dialer,
         credentials: Option<&'a Credentials>,
-    ) -> BoxFuture<'a, Result<(), Failure>> {
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let Some(credentials) = credentials else { return Ok(()) };
             login::log_in(dialer, credentials, |arguments| self.send_auth(arguments)).await
         })
     }
 
-    async fn send_auth(&self, arguments: Vec<Value>) -> Result<Resp3Frame, Failure> {
+    async fn send_auth(&self, arguments: Vec<Value>) -> Result<Resp3Frame, Fault> {
         let outcome = self.connection.call_first("AUTH", arguments).await;
         outcome.of_command("AUTH", self.connection.replies() == 0)
     }
 
     /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that
     /// too.
-    async fn ping(&self) -> Result<(), Failure> {
+    async fn ping(&self) -> Result<(), Fault> {
         let outcome = self.connection.call_first("PING", Vec::new()).await;
         let has_replied = matches!(outcome, Outcome::Replied(_));
         // Report an error after which the server closes the connection, because the login would
@@ -135,6 +135,6 @@ impl ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.connection.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
+        self.connection.close(Fault::not_applied(NodeErrorKind::Disconnected, "the node was dropped"));
     }
 }

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use super::connection_guard::ConnectionGuard;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::task::sleep;
 use crate::backend::redis::config::RedisConfig;
 use crate::node::{Cause, NodeErrorKind};
@@ -25,7 +25,7 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) fn credentials<'a>(
     dialer: &'a Dialer,
     config: &'a RedisConfig,
-) -> BoxFuture<'a, Result<Option<Credentials>, Failure>> {
+) -> BoxFuture<'a, Result<Option<Credentials>, Fault>> {
     Box::pin(async move {
         let mut login = config.server.access.login.clone();
         // Redis allows no white space in the name of a user.
@@ -35,18 +35,18 @@ pub(crate) fn credentials<'a>(
 }
 
 /// Logs in. `auth` sends AUTH with the given arguments.
-pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
+pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Fault>> + Send>(
     dialer: &Dialer,
     credentials: &Credentials,
     auth: impl Fn(Vec<Value>) -> F,
-) -> Result<(), Failure> {
+) -> Result<(), Fault> {
     let arguments = credentials.username.iter().chain([&credentials.password]).map(Value::from).collect();
     match dialer.timed("the login", auth(arguments)).await {
         // The server does not need a password. Carry on, because preflight warns about that.
         Err(failure) if failure.cause == Cause::UnusedPassword => Ok(()),
         Err(mut failure) if failure.kind == NodeErrorKind::Denied && has_only_user(credentials) => {
-            failure.detail += "; the login has a user but no password: to give only a password, put a colon \
-                               before it, as in redis://:PASSWORD@host (with --nodes, use --password-file instead)";
+            failure.remark("; the login has a user but no password: to give only a password, put a colon \
+                               before it, as in redis://:PASSWORD@host (with --nodes, use --password-file instead)");
             Err(failure)
         }
         Err(failure) => Err(failure.of_login(Some(credentials))),
@@ -62,7 +62,7 @@ fn has_only_user(credentials: &Credentials) -> bool {
 
 /// Logs in again whenever half of the token's lifetime has passed. A rejected `AUTH` leaves the
 /// previous login in place, so failures are retried on the same connection.
-pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
+pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Fault>> + Send>(
     dialer: &Dialer,
     config: &RedisConfig,
     valid_for: Option<Duration>,
@@ -74,7 +74,7 @@ pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure
         let valid_for = loop {
             match log_in_again(dialer, config, &auth).await {
                 Ok(valid_for) => break valid_for,
-                Err(failure) => events::connection_attempt_failed(&config.address(), &failure.detail),
+                Err(failure) => events::connection_attempt_failed(&config.address(), &failure.to_string()),
             }
             sleep(&*dialer.env, (pause / 4).clamp(MIN_PAUSE, MAX_RETRY_PAUSE)).await;
         };
@@ -84,11 +84,11 @@ pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure
 }
 
 /// Logs in with fresh credentials, and returns how long the new token is valid.
-async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
+async fn log_in_again<F: Future<Output = Result<Resp3Frame, Fault>> + Send>(
     dialer: &Dialer,
     config: &RedisConfig,
     auth: impl Fn(Vec<Value>) -> F,
-) -> Result<Option<Duration>, Failure> {
+) -> Result<Option<Duration>, Fault> {
     let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
     // Try the token on a new connection first. From 7.2 on, Redis may not reply to a rejected AUTH
     // on a busy connection, and we would then have to close that connection.
@@ -108,7 +108,7 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
 
 /// Whether the failure may be due to the server's connection limit. Such a server closes new
 /// connections immediately, even before the TLS handshake, so its error message may be lost.
-fn may_be_full(failure: &Failure) -> bool {
+fn may_be_full(failure: &Fault) -> bool {
     matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Tls)
         || failure.cause == Cause::ConnectionLimit
 }

@@ -43,7 +43,7 @@ pub enum HoldReason {
     #[non_exhaustive]
     Revoked {
         /// The holder that was revoked, if it has described itself.
-        holder: Option<Holder>,
+        holder: Option<Box<Holder>>,
     },
 }
 
@@ -123,7 +123,7 @@ impl Holding {
         if owner.is_tombstone() {
             let (revoker, former) = holder.map(Holder::split_revoker).unzip();
             holder = revoker;
-            reason = HoldReason::Revoked { holder: former.flatten() };
+            reason = HoldReason::Revoked { holder: former.flatten().map(Box::new) };
         }
 
         // Without fencing, Redis and memcached store no description, and the counter is another owner's.
@@ -160,7 +160,7 @@ impl Holding {
     /// The client that has acquired the lock, even if it was revoked since.
     pub(crate) fn original_holder(&self) -> Option<&Holder> {
         match &self.reason {
-            HoldReason::Revoked { holder } => holder.as_ref(),
+            HoldReason::Revoked { holder } => holder.as_deref(),
             _ => self.holder.as_ref(),
         }
     }

@@ -41,7 +41,7 @@ fn free(fixture: &Fixture, name: &str, mode: LockMode) {
     assert!(matches!(operator.revoke(name), Err(RevokeError::TooLong { .. })));
     let reason = holding(&operator, name).reason;
     assert!(
-        matches!(&reason, HoldReason::Revoked { holder, .. } if *holder == original.holder),
+        matches!(&reason, HoldReason::Revoked { holder, .. } if holder.as_deref() == original.holder.as_ref()),
         "{reason:?}"
     );
 

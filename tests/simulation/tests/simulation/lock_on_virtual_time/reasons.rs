@@ -76,7 +76,7 @@ fn revoked_lock_keeps_its_holder_and_is_forced_at_once() {
         assert!(matches!(world.within(SECOND, operator.locks.revoke("a")), Err(RevokeError::TooLong { .. })));
         let reason = look(&world, &operator).reason;
         assert!(
-            matches!(&reason, HoldReason::Revoked { holder, .. } if *holder == dead.holder),
+            matches!(&reason, HoldReason::Revoked { holder, .. } if holder.as_deref() == dead.holder.as_ref()),
             "{reason:?}"
         );
     }

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use super::{MAX_SHARED_AGE, Name};
 use crate::backend::common::dial::{Dialer, no_contact};
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::env::lock;
 #[cfg(any(feature = "redis", feature = "memcached"))]
 use crate::id::Incarnation;
@@ -39,7 +39,7 @@ impl Dialer {
     /// Confirms those of `addresses` that came from a fallback and are still unconfirmed: waits for
     /// DNS, and fails unless the host name still resolves to them. Other addresses are not checked.
     /// Call this before trusting a reply from an unknown store.
-    pub(crate) async fn confirm(&self, server: &Endpoint, addresses: &[SocketAddr]) -> Result<(), Failure> {
+    pub(crate) async fn confirm(&self, server: &Endpoint, addresses: &[SocketAddr]) -> Result<(), Fault> {
         let mut remembered = addresses.to_vec();
         remembered.retain(|&address| self.names.is_unconfirmed(server, address));
         if remembered.is_empty() {
@@ -53,7 +53,7 @@ impl Dialer {
 
         lock(&self.names.entry(server)).corrected_at = Some(self.env.now());
         let detail = format!("the host {} is no longer at {}", server.host, former.ip());
-        Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
+        Err(no_contact(Fault::not_applied(NodeErrorKind::Unreachable, detail)))
     }
 
     /// Checks the server process that a new connection has reached. An unknown process is only
@@ -64,7 +64,7 @@ impl Dialer {
         server: &Endpoint,
         peer: SocketAddr,
         process: Incarnation,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Fault> {
         let name = self.names.entry(server);
         let is_known = lock(&name).process == Some(process);
 
@@ -108,7 +108,7 @@ impl Dialer {
 
     /// Makes a permanent failure transient if it may come from another server that has taken over a
     /// remembered address. The next attempt waits for DNS, which settles the question.
-    pub(in super::super) fn allow_for_takeover(&self, failure: Failure) -> Failure {
+    pub(in super::super) fn allow_for_takeover(&self, failure: Fault) -> Fault {
         if failure.kind.is_transient() {
             return failure;
         }
@@ -131,7 +131,7 @@ impl Dialer {
         }
 
         let detail = format!("DNS has not answered, so this error may come from another server: {failure}");
-        no_contact(Failure { kind: NodeErrorKind::Unreachable, detail, ..failure })
+        no_contact(failure.with_kind(NodeErrorKind::Unreachable).with_detail(detail))
     }
 
     pub(in super::super) fn resume_fallback(&self) {

@@ -61,7 +61,10 @@ async fn refusal_at_a_remembered_address_does_not_show_a_stopped_server() {
     env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
     let failure = dialer.open(&server()).await.map(drop).unwrap_err();
     assert_eq!(failure.cause, Cause::NoContact);
-    assert!(failure.detail.contains("DNS") && failure.detail.contains("connection refused"), "{failure}");
+    assert!(
+        failure.to_string().contains("DNS") && failure.to_string().contains("connection refused"),
+        "{failure}"
+    );
     assert_eq!(dialer.fallback_failed_at(), START);
 }
 
@@ -229,7 +232,7 @@ async fn every_refusal_is_transient_until_dns_answers() {
     dialer.on_accepted();
     let answer = fall_back(&dialer, &env, old).await;
 
-    let refusal = || dialer.on_failure(Failure::new(NodeErrorKind::Denied, "wrong password")).kind;
+    let refusal = || dialer.on_failure(Fault::not_applied(NodeErrorKind::Denied, "wrong password")).kind;
     assert_eq!([refusal(), refusal()], [NodeErrorKind::Unreachable; 2]);
 
     answer.send(Ok(vec![accepting().await])).unwrap();
@@ -245,7 +248,7 @@ async fn suspicion_ends_for_a_name_that_is_no_longer_used() {
     env.hold_lookup().send(Err(io::ErrorKind::TimedOut.into())).unwrap();
     dialer.resolve(&server()).await.unwrap();
 
-    let refusal = || dialer.on_failure(Failure::new(NodeErrorKind::Denied, "wrong password")).kind;
+    let refusal = || dialer.on_failure(Fault::not_applied(NodeErrorKind::Denied, "wrong password")).kind;
     env.hold_lookup().send(Ok(vec![old])).unwrap();
     assert_eq!(refusal(), NodeErrorKind::Unreachable);
 

@@ -8,7 +8,7 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{Either, select};
 
 use super::{User, watch_error};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::common::watchers::Watcher;
 use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
@@ -93,7 +93,7 @@ impl KeyWatch {
 
         let state = &self.user.0.node_state;
         let Some(session) = state.connectivity.now().session().cloned() else {
-            let why = Failure::new(NodeErrorKind::Unreachable, "the main connection has ended");
+            let why = Fault::not_applied(NodeErrorKind::Unreachable, "the main connection has ended");
             return Err(watch_error(&self.node, &why));
         };
         let frame =
@@ -108,13 +108,13 @@ impl KeyWatch {
         }
 
         KeyState::read(&frame).ok_or_else(|| {
-            let why = Failure::new(NodeErrorKind::Protocol, "its reply to PTTL is not a number");
+            let why = Fault::not_applied(NodeErrorKind::Protocol, "its reply to PTTL is not a number");
             watch_error(&self.node, &why)
         })
     }
 
     /// Calls `echo.lua` with the key. Closes the connection if the server does not reply in time.
-    async fn request_ttl(&self, echo_hash: &Str) -> Result<Resp3Frame, Failure> {
+    async fn request_ttl(&self, echo_hash: &Str) -> Result<Resp3Frame, Fault> {
         let state = &self.user.0.node_state;
         let call = std::pin::pin!(self.client.call_echo(echo_hash, &self.key));
         let timeout = state.config.server.access.connect_timeout;
@@ -128,7 +128,7 @@ impl KeyWatch {
         match outcome {
             Outcome::Replied(frame) => Ok(frame),
             Outcome::NotSent(why) => Err(why),
-            Outcome::Lost(why) => Err(Failure::new(NodeErrorKind::Disconnected, why)),
+            Outcome::Lost(why) => Err(Fault::not_applied(NodeErrorKind::Disconnected, why)),
             Outcome::GivenUp(waited) => Err(timed_out(waited)),
         }
     }
@@ -159,8 +159,8 @@ impl KeyWatch {
     }
 }
 
-fn timed_out(timeout: Duration) -> Failure {
-    Failure::new(NodeErrorKind::Timeout, format!("no reply within {timeout:?}"))
+fn timed_out(timeout: Duration) -> Fault {
+    Fault::not_applied(NodeErrorKind::Timeout, format!("no reply within {timeout:?}"))
 }
 
 #[cfg(test)]

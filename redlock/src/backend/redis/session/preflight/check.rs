@@ -14,7 +14,7 @@ use fred::types::Value;
 use futures::future::{BoxFuture, join_all};
 
 use super::judge::Unread;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::verbatim;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::hash_of;
@@ -45,7 +45,7 @@ pub(super) enum May {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checked {
     /// The error reply to a write that would have changed nothing.
-    pub(super) refusal: Option<Failure>,
+    pub(super) refusal: Option<Fault>,
     /// One answer per command, in order. `None` if the server cannot test permissions (Redis 6).
     pub(super) may: Option<Vec<May>>,
 }
@@ -64,13 +64,13 @@ pub(super) enum CheckResult {
 impl CheckResult {
     /// Classifies a failure of `command` during the check. Returns an error if the lock's scripts
     /// would fail in the same way.
-    fn of(failure: Failure, command: &'static str) -> Result<Self, Failure> {
+    fn of(failure: Fault, command: &'static str) -> Result<Self, Fault> {
         match failure.kind {
             NodeErrorKind::Denied => Ok(Self::Lacks(command)),
             NodeErrorKind::Unsupported | NodeErrorKind::Protocol => {
                 let failure =
                     failure.about("it cannot run the lock's Lua scripts, which need TIME and cmsgpack");
-                Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
+                Err(Fault::not_applied(NodeErrorKind::Unsupported, failure.to_string()))
             }
             _ if failure.cause == Cause::ClusterDown => {
                 Ok(Self::ScriptReply(Checked { refusal: Some(failure), may: None }))
@@ -95,7 +95,7 @@ pub(super) fn check<'a>(
     server: &'a Server,
     key: Value,
     commands: Vec<Vec<Value>>,
-) -> BoxFuture<'a, Result<CheckResult, Failure>> {
+) -> BoxFuture<'a, Result<CheckResult, Fault>> {
     Box::pin(async move {
         let script = server.bind(SCRIPT.to_owned());
         let reply =
@@ -166,7 +166,7 @@ async fn call(
     hash: Str,
     key: &Value,
     commands: &[Vec<Value>],
-) -> Result<Resp3Frame, Failure> {
+) -> Result<Resp3Frame, Fault> {
     match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
         // The key is forbidden, or belongs to another master. The permissions can be checked
         // without it.

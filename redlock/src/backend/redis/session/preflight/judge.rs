@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::memory::Memory;
 use super::{Readings, aof, findings};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::{IO_THREADS, REPAIR_LIMIT, dropped_commands};
 use crate::id::Readable;
@@ -36,8 +36,8 @@ impl Unread {
 
 /// Converts a failure into an [`Unread`]. Strips the arguments that the server echoes, so that
 /// identical reasons are only reported once.
-pub(super) fn unread(failure: &Failure) -> Unread {
-    let reason = failure.detail.split(", with args").next().unwrap_or_default();
+pub(super) fn unread(failure: &Fault) -> Unread {
+    let reason = failure.detail().split(", with args").next().unwrap_or_default();
     if failure.cause == Cause::NoPermission { Unread::denied(reason) } else { Unread::new(reason) }
 }
 
@@ -175,8 +175,8 @@ impl Judgement<'_> {
             && refuses_all_writes(refusal)
         {
             return self.add(match refusal.cause {
-                Cause::NoReplicas => findings::refuses_without_replicas(&refusal.detail),
-                _ => Finding::refuses_writes(&refusal.detail),
+                Cause::NoReplicas => findings::refuses_without_replicas(&refusal.to_string()),
+                _ => Finding::refuses_writes(&refusal.to_string()),
             });
         }
 
@@ -437,7 +437,7 @@ impl Judgement<'_> {
 
 /// Whether the error means that the server rejects all writes. A missing permission does not count,
 /// because it has its own finding.
-fn refuses_all_writes(refusal: &Failure) -> bool {
+fn refuses_all_writes(refusal: &Fault) -> bool {
     refusal.kind == NodeErrorKind::ReadOnly || refusal.cause == Cause::ClusterDown
 }
 

@@ -195,7 +195,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     use super::*;
-    use crate::backend::common::misorder::{Fault, faults, misorder};
+    use crate::backend::common::misorder::{Slip, faults, misorder};
 
     fn error(text: String) -> Resp3Frame {
         Resp3Frame::SimpleError { data: text.into(), attributes: None }
@@ -217,7 +217,7 @@ mod tests {
 
     /// Runs the requests with faults applied to their replies. For each delivered reply, returns
     /// the number of the request that got it, the number in the reply, and whether it is an error.
-    fn deliveries(requests: &[(bool, bool)], has_echo: bool, faults: &[Fault]) -> Vec<(u64, u64, bool)> {
+    fn deliveries(requests: &[(bool, bool)], has_echo: bool, faults: &[Slip]) -> Vec<(u64, u64, bool)> {
         let (mut matcher, mut replies, mut delivered) = (Matcher::default(), Vec::new(), Vec::new());
         for (&(is_script, is_refused), at) in requests.iter().zip(0..) {
             let awaited = if is_script { Awaited::Alone } else { Awaited::Command(oneshot::channel().0) };
@@ -259,7 +259,7 @@ mod tests {
         fn script_never_gets_the_result_of_another_request(
             requests in vec(any::<(bool, bool)>(), 1..8), has_echo: bool, faults in faults(),
         ) {
-            let count = faults.iter().filter(|fault| **fault != Fault::None).count();
+            let count = faults.iter().filter(|fault| **fault != Slip::None).count();
             let delivered = deliveries(&requests, has_echo, &faults);
             prop_assert!(count > 0 || delivered.len() == requests.len());
             for (request, reply, is_error) in delivered {

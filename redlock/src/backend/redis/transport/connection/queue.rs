@@ -14,7 +14,7 @@ use super::encoded::{Encoded, Form};
 use super::matching::{Awaited, Matcher, Proof, Sent};
 use super::resp::Call;
 use super::{Callback, Flush, Outcome, Request};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::packed::Packed;
 use crate::backend::redis::codec::reply::ScriptReply;
 use crate::backend::redis::codec::scripts::Script;
@@ -227,16 +227,16 @@ impl SendQueue {
 
     /// Fails all requests that have not had a reply. This runs their callbacks, so the output must
     /// be unlocked.
-    pub(super) fn fail_all(mut self, why: &Failure) {
+    pub(super) fn fail_all(mut self, why: &Fault) {
         let mut lost = Vec::new();
         while let Some(sent) = self.sent.abandon_oldest() {
             self.remove(&sent.awaited, &mut lost);
             if let Awaited::Command(sender) = sent.awaited {
-                drop(sender.send(Outcome::Lost(why.detail.clone())));
+                drop(sender.send(Outcome::Lost(why.to_string())));
             }
         }
         for waiting in lost {
-            waiting.end(Outcome::Lost(why.detail.clone()));
+            waiting.end(Outcome::Lost(why.to_string()));
         }
 
         // The remaining operations were only collected, so they certainly had no effect.

@@ -14,7 +14,7 @@ use super::matching::{Arrival, Awaited, Mismatch, Sent};
 use super::queue::Waiting;
 use super::{Connection, Flush, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
-use crate::backend::common::failure::Failure;
+use crate::backend::common::fault::Fault;
 use crate::backend::redis::codec::failure::{
     cause_of, closed_early, has_reason, is_closed, is_final, not_redis, of_io, refused_command, server_error,
 };
@@ -79,7 +79,7 @@ impl Reader {
     }
 
     /// The failure that the pending requests get.
-    fn failure_of(&self, end: End) -> Failure {
+    fn failure_of(&self, end: End) -> Fault {
         let held_error = lock(&self.connection.output).queue.sent.first_held().and_then(reply::error);
         let held_error = held_error.unwrap_or_default();
 
@@ -89,17 +89,18 @@ impl Reader {
             End::Closed | End::Broken(_) if is_final(cause_of(&held_error)) => {
                 refused_command("the connection", &held_error)
             }
-            End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),
-            End::Mismatch(_) => Failure::unmatched(not_redis),
+            End::Mismatch(Mismatch { has_seen_id: true }) => Fault::reply_mismatch(),
+            End::Mismatch(_) => Fault::unmatched(not_redis),
             End::Malformed(why) => not_redis(why),
             End::Closed if self.connection.replies() == 0 => closed_early("no reply to any request"),
             // The first reply may be to the `PING` that precedes the handshake.
             End::Closed if self.connection.replies() == 1 => closed_early("after its first reply"),
-            End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
+            End::Closed => Fault::not_applied(NodeErrorKind::Unreachable, "the server closed the connection"),
             End::Broken(error) => of_io(&error, self.has_tls),
-            End::LoginExpired => {
-                Failure::new(NodeErrorKind::Unreachable, "the login has expired (NOAUTH); logging in again")
-            }
+            End::LoginExpired => Fault::not_applied(
+                NodeErrorKind::Unreachable,
+                "the login has expired (NOAUTH); logging in again",
+            ),
         }
     }
 

@@ -28,7 +28,7 @@ fn silent() -> (Arc<Connection>, TcpListener) {
 }
 
 fn close(connection: &Connection) {
-    connection.close(Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
+    connection.close(Fault::not_applied(NodeErrorKind::Unreachable, "closed by the test"));
 }
 
 fn inspect(send: impl FnOnce(Request<'_>)) {
@@ -247,7 +247,7 @@ fn each_call_ends_its_own_operations() {
         assert_eq!(receiver.try_iter().map(|(number, _)| number).collect::<Vec<_>>(), expected);
     }
 
-    queue.fail_all(&Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
+    queue.fail_all(&Fault::not_applied(NodeErrorKind::Unreachable, "closed by the test"));
     let rest: Vec<_> = receiver.try_iter().collect();
     assert!(
         matches!(rest[..], [(3, Outcome::Lost(_)), (4, Outcome::Lost(_)), (5, Outcome::NotSent(_))]),

@@ -1,5 +1,6 @@
-//! Connection and request errors that are not yet tied to a node.
+//! The failure of a connection or a request, before it is tied to a node.
 
+use std::fmt;
 use std::io;
 use std::sync::Arc;
 
@@ -7,53 +8,62 @@ use super::credentials::Credentials;
 use super::endpoint::Endpoint;
 use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
-/// A [`NodeError`] without its node.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{detail}")]
-pub(crate) struct Failure {
+/// A [`NodeError`] without its node. Decisions read its kind, effect and cause. Its text is only for
+/// people, and only `Display` puts that together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Fault {
     pub(crate) kind: NodeErrorKind,
     pub(crate) effect: Effect,
     pub(crate) cause: Cause,
-    pub(crate) detail: String,
-    /// The part of `detail` that asks whether both sides use TLS. Usually empty.
-    pub(crate) tls_question: &'static str,
+    detail: String,
+    /// Asks whether both sides use TLS.
+    tls_question: Option<&'static str>,
     /// Whether it concerns an address that sentinels or a Cluster have announced.
     pub(crate) is_announced: bool,
 }
 
-impl Failure {
-    /// A failure that has changed nothing on the server.
-    pub(crate) fn new(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self {
-            kind,
-            effect: Effect::None,
-            cause: Cause::of_kind(kind),
-            detail: detail.into(),
-            tls_question: "",
-            is_announced: false,
-        }
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.detail)?;
+        let Some(question) = self.tls_question else { return Ok(()) };
+
+        let separator = if self.detail.ends_with('?') { " Or" } else { ";" };
+        write!(f, "{separator} {question}")
+    }
+}
+
+impl std::error::Error for Fault {}
+
+impl Fault {
+    pub(crate) fn new(kind: NodeErrorKind, effect: Effect, detail: impl Into<String>) -> Self {
+        let cause = Cause::of_kind(kind);
+        Self { kind, effect, cause, detail: detail.into(), tls_question: None, is_announced: false }
     }
 
-    /// Combines the failures of a store whose addresses have all failed. `detail` should describe
-    /// the individual failures.
+    /// A fault that has certainly changed nothing on the server.
+    pub(crate) fn not_applied(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
+        Self::new(kind, Effect::None, detail)
+    }
+
+    /// Combines the failures of a store whose addresses have all failed. `detail` should have the
+    /// [details](Self::detail) of the individual faults.
     pub(crate) fn of_addresses(kind: NodeErrorKind, detail: String, failed: &[(Endpoint, Self)]) -> Self {
         let causes: Vec<_> = failed.iter().map(|(_, failure)| failure.cause).collect();
-        let mut questions = failed.iter().map(|(_, failure)| failure.tls_question);
-        let tls_question = questions.find(|question| !question.is_empty()).unwrap_or_default();
+        let tls_question = failed.iter().find_map(|(_, failure)| failure.tls_question);
 
-        Self { cause: Cause::of_addresses(&causes), tls_question, ..Self::new(kind, detail) }
+        Self { cause: Cause::of_addresses(&causes), tls_question, ..Self::not_applied(kind, detail) }
     }
 
     /// Converts an I/O error on a connection.
     pub(crate) fn of_io(error: &io::Error) -> Self {
-        Self::new(NodeErrorKind::Unreachable, io_message(error)).with_cause(io_cause(error))
+        Self::not_applied(NodeErrorKind::Unreachable, io_message(error)).with_cause(io_cause(error))
     }
 
     /// The error for a kind of node that is not supported on Windows.
     #[cfg(windows)]
     pub(crate) fn unix_only(what: &str) -> Self {
         let advice = "on Windows, use a server over TCP, such as redis://127.0.0.1:6379";
-        Self::new(NodeErrorKind::Unsupported, format!("{what} needs Linux or macOS; {advice}"))
+        Self::not_applied(NodeErrorKind::Unsupported, format!("{what} needs Linux or macOS; {advice}"))
     }
 
     /// The error for closing a connection because a reply did not match its request. Reconnecting
@@ -62,7 +72,7 @@ impl Failure {
     pub(crate) fn reply_mismatch() -> Self {
         let detail =
             "the server or a proxy has omitted, repeated or swapped a reply, so the connection was closed";
-        Self::new(NodeErrorKind::Unreachable, detail)
+        Self::not_applied(NodeErrorKind::Unreachable, detail)
     }
 
     /// A failure with [`Cause::Unmatched`]. `wrong_protocol` builds the message for the backend's
@@ -80,6 +90,24 @@ impl Failure {
         Self { effect, ..self }
     }
 
+    pub(crate) fn with_kind(self, kind: NodeErrorKind) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// The message without its question about TLS, for a fault that becomes part of another.
+    pub(crate) fn detail(&self) -> &str {
+        &self.detail
+    }
+
+    pub(crate) fn with_detail(self, detail: String) -> Self {
+        Self { detail, ..self }
+    }
+
+    /// Appends a remark, which brings its own separator.
+    pub(crate) fn remark(&mut self, text: &str) {
+        self.detail += text;
+    }
+
     /// Prefixes the message with `what`, which names the server or the operation.
     pub(crate) fn about(self, what: &str) -> Self {
         Self { detail: format!("{what}: {}", self.detail), ..self }
@@ -95,17 +123,17 @@ impl Failure {
         self
     }
 
-    /// Appends a question about the TLS settings to the message. Used when a new connection was
+    /// Adds a question about the TLS settings. Used when a new connection was
     /// closed or got no reply.
     pub(crate) fn with_tls_question(self, question: &'static str) -> Self {
         let cause = if self.cause == Cause::Silent { Cause::SilentHandshake } else { Cause::SchemeInDoubt };
-        Self { cause, detail: format!("{}; {question}", self.detail), tls_question: question, ..self }
+        Self { cause, tls_question: Some(question), ..self }
     }
 
     /// Undoes `with_tls_question` if the failure is `Unreachable`. Used when the settings have
     /// worked before.
     pub(crate) fn without_tls_question(self) -> Self {
-        if self.kind != NodeErrorKind::Unreachable || self.tls_question.is_empty() {
+        if self.kind != NodeErrorKind::Unreachable || self.tls_question.is_none() {
             return self;
         }
 
@@ -114,12 +142,11 @@ impl Failure {
             Cause::SchemeInDoubt => Cause::Other,
             cause => cause,
         };
-        let detail = self.detail.replace(&format!("; {}", self.tls_question), "");
-        Self { cause, detail, tls_question: "", ..self }
+        Self { cause, tls_question: None, ..self }
     }
 
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {
-        let error = NodeError::new(node, self.kind, self.effect, self.detail.clone());
+        let error = NodeError::new(node, self.kind, self.effect, self.to_string());
         NodeError { cause: self.cause, is_announced: self.is_announced, ..error }
     }
 }
@@ -185,7 +212,7 @@ mod tests {
     fn refusal_is_recognised_in_any_language() {
         let error =
             io::Error::new(io::ErrorKind::ConnectionRefused, "Verbindung verweigert. (os error 10061)");
-        assert_eq!(Failure::of_io(&error).cause, Cause::Refused);
+        assert_eq!(Fault::of_io(&error).cause, Cause::Refused);
     }
 
     #[test]
@@ -198,13 +225,13 @@ mod tests {
 
     #[test]
     fn words_set_no_cause() {
-        let failure = Failure::new(NodeErrorKind::Unreachable, "the proxy says: connection refused");
+        let failure = Fault::not_applied(NodeErrorKind::Unreachable, "the proxy says: connection refused");
         assert_eq!(failure.to_error(&"node".into()).cause, Cause::Other);
     }
 
     #[test]
     fn tls_question_is_taken_back_with_its_cause() {
-        let silent = Failure::new(NodeErrorKind::Unreachable, "no reply").with_cause(Cause::Silent);
+        let silent = Fault::not_applied(NodeErrorKind::Unreachable, "no reply").with_cause(Cause::Silent);
         let asked = silent.clone().with_tls_question("is it encrypted?").about("master");
 
         assert!(asked.cause.doubts_scheme());
