@@ -309,23 +309,33 @@ impl LockSource {
         }
     }
 
-    /// Says what keeps a lock. The command that frees it gets the options that select these nodes.
+    /// Says what keeps a lock, with a command that can be pasted.
     pub(crate) fn explain(&self, holding: &Holding) -> Option<String> {
-        let Source { nodes, config, password_file, node_set, .. } = &self.source;
+        holding.why().map(|why| self.complete_advice(why))
+    }
+
+    /// Adds the options for these nodes to the command with which a text advises freeing a lock.
+    pub(crate) fn complete_advice(&self, text: impl ToString) -> String {
+        let Source { nodes, config, password_file, node_set, allow_eviction, trust_aof, max_ttl } =
+            &self.source;
         let path = |path: &PathBuf| path.display().to_string();
         let values = [
             ("--nodes", nodes.clone()),
             ("--config", config.as_ref().map(path)),
             ("--password-file", password_file.as_ref().map(path)),
             ("--node-set", node_set.map(|number| number.to_string())),
+            ("--max-ttl", max_ttl.map(|time| format!("{}ms", time.as_millis()))),
         ];
 
-        let mut options = if self.local { " --local".to_owned() } else { String::new() };
+        let flags =
+            [(" --local", self.local), (" --allow-eviction", *allow_eviction), (" --trust-aof", *trust_aof)];
+        let mut options: String =
+            flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
         for (option, value) in values {
             let Some(value) = value else { continue };
             options += &format!(" {option} {}", Readable(&shlex::try_quote(&value).unwrap_or_default()));
         }
-        Some(holding.why()?.replacen("`redlock revoke", &format!("`redlock revoke{options}"), 1))
+        text.to_string().replace("`redlock revoke --force", &format!("`redlock revoke{options} --force"))
     }
 
     /// Waits for a lock or a leadership, or returns `None` once the longest TTL must be read again:

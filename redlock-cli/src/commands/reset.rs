@@ -61,6 +61,7 @@ impl Args {
                 "{name} was already due, or has never run; `redlock list` shows the jobs that are not due"
             )),
             Err(AcquireError::Busy { holder: Some(holding), .. }) => {
+                let holding = self.source.complete_advice(holding);
                 return Err(CliError::Other(format!(
                     "{name} was not reset, because it is {holding}; wait for the job with --wait, or stop it \
                      with `redlock revoke`"

@@ -47,7 +47,7 @@ pub(crate) struct Args {
     /// work has stopped
     ///
     /// The holder is revoked as usual. redlock then waits until its validity must have ended, and
-    /// frees the lock. That takes the holder's maxExpiration (30 s by default), or no time at all if
+    /// frees the lock. That takes the holder's maxExpiration (30 s by default), or half of its TTL if
     /// the holder has been silent for longer than that.
     #[arg(long)]
     force: bool,
@@ -96,6 +96,9 @@ impl Args {
                 log::warn(error);
                 return Ok(exit::TRY_LATER.into());
             }
+            Err(error @ RevokeError::OtherHolder { .. }) => {
+                return Err(CliError::Other(self.source.complete_advice(error)));
+            }
             Err(error) => return Err(to_cli_error(error)),
         }
         Ok(ExitCode::SUCCESS)
@@ -104,6 +107,9 @@ impl Args {
     /// Says whom the command is about to revoke, and what it then waits for.
     fn announce(&self, name: &LockName, holding: &Holding) {
         let name = permits::readable_name(name);
+        if !self.force && holding.why().is_some() {
+            return log::info(format_args!("{name} is {}", self.source.complete_advice(holding)));
+        }
         if !self.force {
             let whom = if holding.readers > 1 { "them" } else { "it" };
             return log::info(format_args!("{name} is {holding}; telling {whom} to stop"));

@@ -437,12 +437,13 @@ impl Args {
         }
 
         let held = guard.held();
+        let is_delayed = outcome.ending == Ending::Stopped && self.at_least.is_none();
         let outage = guard.renewal_error();
         let released = guard.release().await;
         if let Some(delayed) = DelayedRelease::of(&held, min_hold_end) {
             delayed.report(outage.as_ref(), self.verbose, front);
             delayed.wait(front).await;
-        } else if (self.verbose || (outcome.ending == Ending::Stopped && held.kept_until().is_some()))
+        } else if (self.verbose || (is_delayed && held.kept_until().is_some()))
             && let Some(text) = self.describe_end(&held, &outcome, &released)
         {
             front.info(text);

@@ -242,7 +242,7 @@ fn command_that_status_prints_frees_only_the_dead_holders_lock() {
     let advice = reason["why"].as_str().unwrap().split('`').nth(1).unwrap();
     finish(command(&["status", "a"])).prints(advice);
     finish(command(&["list"])).prints(advice);
-    finish(command(&["run", "-v", "-n", "a", "true"])).exits(1).reports("redlock revoke --force --token");
+    finish(command(&["run", "-v", "-n", "a", "true"])).exits(1).reports(advice);
 
     let words: Vec<_> = advice.split(' ').skip(1).collect();
     finish(command(&words)).exits(0).prints("revoked: the lock has ended");

@@ -104,11 +104,13 @@ impl Args {
         let Ok(view) = locks.look(name.as_bytes()).await else { return unknown };
 
         if let Some(holding) = view.holder() {
+            let state = self.source.complete_advice(&holding);
+
             // Only a waiting writer keeps a reader from joining others below their limit.
             if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) {
-                return format!("{name} is {holding}, and a writer is waiting");
+                return format!("{name} is {state}, and a writer is waiting");
             }
-            return format!("{name} is {holding}");
+            return format!("{name} is {state}");
         }
 
         if !view.is_free() {

@@ -202,11 +202,7 @@ fn summary(lock: &LockView, all: &[LockView], source: &LockSource) -> String {
 fn held_summary(lock: &LockView, name: &str, holding: &Holding, source: &LockSource) -> String {
     let nodes = lock.quorum.nodes();
     if holding.is_revoked {
-        let line = format!("{name}: {holding}\n");
-        return match holding.why().zip(source.explain(holding)) {
-            Some((plain, complete)) => line.replace(&plain, &complete),
-            None => line,
-        };
+        return format!("{name}: {}\n", source.complete_advice(holding));
     }
     if holding.readers > 0 {
         let lines: String = lock

@@ -74,9 +74,8 @@ impl Endpoint {
 
             let refused = |reason| StoreConfigError::Address { number, of, reason };
             let endpoint = Self::parse(text.as_ref(), default_port).map_err(|reason| {
-                refused(format!(
-                    "{reason}; expected host, host:port or [IPv6]:port, without user and password"
-                ))
+                let login = if text.as_ref().contains('@') { ", without user and password" } else { "" };
+                refused(format!("{reason}; expected host, host:port or [IPv6]:port{login}"))
             })?;
             if !known.insert(endpoint.clone()) {
                 return Err(refused(format!("{endpoint} appears twice; name every server once")));

@@ -45,13 +45,23 @@ impl Fault {
         Self::new(kind, Effect::None, detail)
     }
 
-    /// Combines the failures of a store whose addresses have all failed. `detail` should have the
-    /// [details](Self::detail) of the individual faults.
+    /// Combines the failures of a store whose addresses have all failed. `detail` should end with
+    /// their [list](Self::list).
     pub(crate) fn of_addresses(kind: NodeErrorKind, detail: String, failed: &[(Endpoint, Self)]) -> Self {
         let causes: Vec<_> = failed.iter().map(|(_, failure)| failure.cause).collect();
         let tls_question = failed.iter().find_map(|(_, failure)| failure.tls_question);
 
         Self { cause: Cause::of_addresses(&causes), tls_question, ..Self::not_applied(kind, detail) }
+    }
+
+    /// The details of each address. Those with a question about TLS come last, because it follows them.
+    pub(crate) fn list(failed: &[(Endpoint, Self)]) -> String {
+        let mut failed = Vec::from_iter(failed);
+        failed.sort_by_key(|(_, fault)| fault.tls_question.is_some());
+
+        let details: Vec<_> =
+            failed.iter().map(|(address, fault)| format!("{address}: {}", fault.detail)).collect();
+        details.join("; ")
     }
 
     /// Converts an I/O error on a connection.

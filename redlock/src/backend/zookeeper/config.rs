@@ -87,6 +87,11 @@ impl ZooKeeperConfig {
         let mut config = Self { folder, ..Self::new(url.endpoints.split(','))? };
         config.server.set_access(&url)?;
 
+        // Without a login the znodes are open to everybody, so an unset variable must not go unnoticed.
+        if url.login.is_some() && !config.server.access.login.is_set() {
+            return Err(ZOOKEEPER.bad_url("user and password are empty"));
+        }
+
         // A URL cannot name the CA file, so that may still be set later.
         config.validate_values()?;
         Ok(config)

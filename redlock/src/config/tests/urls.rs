@@ -14,7 +14,7 @@ fn login_and_tls_are_read_alike() {
 
         assert_eq!(access("://u%40:p%2F:%C3%A9@h").login, Login::new("u@", "p/:é"), "{scheme}");
         assert_eq!(access("://u:100%@h").login, Login::new("u", "100%"), "{scheme}");
-        assert_eq!(access("://:@h/"), access("://h"), "{scheme}");
+        assert_eq!(NodeConfig::from_url(&format!("{scheme}://:@h/")).is_ok(), scheme != "zookeeper");
         assert!(access("s://h").tls.is_some() && access("://h").tls.is_none(), "{scheme}");
     }
 }

@@ -26,6 +26,7 @@ use futures::future::{BoxFuture, select};
 use redlock::testing::virtual_env::VirtualEnv;
 
 use super::faults::Trouble;
+use super::operators::Procedure;
 use super::setting::{Network, Profile, Setting};
 use super::workload::{Feature, Operation};
 use super::world::World;
@@ -156,6 +157,11 @@ fn suits_long_work(seed: u64, setting: &Setting) -> bool {
 
 /// Adds replicas of periodic jobs. A start is promised only on healthy nodes.
 fn add_schedules(dice: &Dice<'_>, setting: &mut Setting) {
+    // A period record in the other fleet binds nobody.
+    if setting.has_procedure(Procedure::MixList) {
+        return;
+    }
+
     setting.operations.push((20, Operation::Schedule));
     setting.features.extend(dice.coin().then_some(Feature::RetryFailed));
 

@@ -19,14 +19,14 @@ use redlock::testing::virtual_env::{ClientEnv, VirtualEnv};
 use redlock::{Instant, LockName, LockState, LostReason, OwnerToken};
 
 pub(crate) use calls::{Phase, ProcessState, Role, Silence};
-pub(crate) use holds::{Hold, Lease};
+pub(crate) use holds::{Hold, Lease, Step};
 pub(crate) use keys::Promise;
 pub(crate) use load::Load;
 
 use super::call::Call;
 use super::event::Event;
 use super::health::Health;
-use super::operators::{Procedure, Step};
+use super::operators::{self, Procedure};
 use super::sets::{Resolver, Sets};
 use super::setting::Setting;
 
@@ -225,9 +225,13 @@ impl Scene {
             Event::Commanded { change, .. } if !self.sets.proposed.contains(change) => {
                 self.sets.proposed.push((*change).clone());
             }
-            Event::Operated { change, step: step @ (Step::Open | Step::Finish), result: Some(Ok(())) } => {
+            Event::Operated {
+                change,
+                step: step @ (operators::Step::Open | operators::Step::Finish),
+                result: Some(Ok(())),
+            } => {
                 self.sets.issue(change);
-                if *step == Step::Finish {
+                if *step == operators::Step::Finish {
                     self.sets.finished = self.sets.finished.max(change.to().number);
                 }
             }

@@ -217,9 +217,7 @@ fn no_map(failed: &[(Endpoint, Fault)]) -> Fault {
         return Fault::not_applied(NodeErrorKind::Unsupported, detail);
     }
     let kind = permanent_kind(failed.iter().map(|(_, failure)| failure.kind));
-    let details: Vec<_> =
-        failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail())).collect();
-    let detail = format!("no member of the Cluster reports the slot map: {}", details.join("; "));
+    let detail = format!("no member of the Cluster reports the slot map: {}", Fault::list(failed));
     Fault::of_addresses(kind.unwrap_or(NodeErrorKind::Unreachable), detail, failed)
 }
 

@@ -49,12 +49,7 @@ impl NoMaster {
     }
 
     fn into_failure(self, master_name: &str, sentinels: &[Endpoint]) -> Fault {
-        let failed: Vec<_> = self
-            .failed
-            .iter()
-            .map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail()))
-            .collect();
-        let failed = failed.join("; ");
+        let failed = Fault::list(&self.failed);
 
         // An unknown master name is a configuration mistake, so it counts as a permanent error.
         let unknown = std::iter::repeat_n(NodeErrorKind::Unsupported, self.unknown.len());

@@ -3,7 +3,8 @@
 //! Keys can outlast `maxExpiration`, but a validity cannot. A node grants nothing to an owner while
 //! it has that owner's tombstone. So once it has had the tombstone for `maxExpiration`, every
 //! validity that relied on this node has ended. Such a node proves as much as one without the key.
-//! The same goes for a node whose key has a [stamp](crate::protocol::safety::stamp) of that age.
+//! The same goes for a node whose key has a [stamp](crate::protocol::safety::stamp) of that age. Wrong
+//! clocks can fake an age, so the revoker first gives the owner [time to renew](time_to_renew).
 
 use std::ops::Range;
 use std::time::Duration;
@@ -70,6 +71,12 @@ pub(crate) fn max_validity(
 
     let has_ended = old >= snapshot.witnesses || stamps().any(|stamp| stamp.proves_end());
     Some(if has_ended { Duration::ZERO } else { longest })
+}
+
+/// The time in which a live owner renews, even if a step of the clocks makes its first attempt fail.
+pub(crate) fn time_to_renew(snapshot: &Snapshot, owner: OwnerId) -> Duration {
+    let stamps = snapshot.keys_of(owner).filter_map(|key| key.stamp);
+    stamps.map(|stamp| stamp.ttl / 2).max().unwrap_or_default()
 }
 
 /// The wait for the end of one revoked owner's validity.

@@ -489,6 +489,15 @@ fn validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_lon
 }
 
 #[test]
+fn owner_gets_half_of_its_longest_ttl_to_renew() {
+    let longer = Stamp { ttl: MAX_TTL, ..stamp(StampKind::Ttl) };
+    let mut snapshot = stamped(stamp(StampKind::Ttl), [0; 3]);
+    snapshot.nodes[1] = stamped(longer, [0; 3]).nodes.swap_remove(0);
+
+    assert_eq!(super::force::time_to_renew(&snapshot, (&A).into()), MAX_TTL / 2);
+}
+
+#[test]
 fn one_tombstone_can_prove_the_end() {
     let ended = Stamp { max_validity: Duration::ZERO, ..stamp(StampKind::Revoked) };
     let mut snapshot = stamped(stamp(StampKind::LongStep), [0; 3]);

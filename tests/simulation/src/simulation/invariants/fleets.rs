@@ -8,6 +8,7 @@ use redlock::node::Mark;
 use super::{Rule, Verdict, forbid};
 use crate::simulation::event::Event;
 use crate::simulation::faults::Trouble;
+use crate::simulation::health::MAX_ROUND_TRIP;
 use crate::simulation::scene::{Hold, Scene};
 
 /// A process holds nothing once servers of two fleets have replied to its probes.
@@ -34,6 +35,11 @@ pub(super) fn serving_quorum(scene: &Scene, event: &Event<'_>) -> Verdict {
 
     let Some(&old_fleet) = scene.fleets.admitted_in.get(node) else { return Ok(()) };
     if old_fleet == config.fleet || !scene.setting.suffers(Trouble::Forget) {
+        return Ok(());
+    }
+
+    // `init` may have completed that quorum after the client's read.
+    if scene.fleets.changed > Some(scene.now.saturating_sub(2 * MAX_ROUND_TRIP)) {
         return Ok(());
     }
 

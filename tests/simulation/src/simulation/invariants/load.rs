@@ -103,9 +103,14 @@ fn keys_of(call: &Call) -> impl Iterator<Item = &LockName> {
 
 /// No call outlasts its wait limit by more than one node timeout, whatever the nodes do.
 pub(super) fn wait_limit(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Event::Ended { call: number, .. } = event else { return Ok(()) };
+    let Event::Ended { call: number, result } = event else { return Ok(()) };
     let call = &scene.calls[*number];
     let Some(request) = call.request() else { return Ok(()) };
+
+    // A leader's work that is stuck does not poll its inner call before it drops it.
+    if request.outer.is_some() && matches!(result, CallResult::Cancelled) {
+        return Ok(());
+    }
 
     // The rounds for a period record follow the wait.
     if request.uses_period() {
@@ -133,12 +138,14 @@ fn rounds_after_wait(request: &Request) -> u32 {
     // Times that count from the end of the wait need an extension, which may wait for a new server
     // and be repeated.
     let restarts_times = !request.at_least.is_zero() || request.renew_limit.is_some();
-    if request.targets.len() > 1 && restarts_times {
+    let is_grouped = request.targets[0].kind == Kind::Grouped;
+    if (request.targets.len() > 1 || is_grouped) && restarts_times {
         return 3;
     }
 
-    // A campaign also announces its win, which it may lose meanwhile.
-    if request.targets[0].kind == Kind::Election { 2 } else { 1 }
+    // A campaign also announces its win, which it may lose meanwhile. A lock in two groups extends its
+    // first lease after it has got the second.
+    if request.targets[0].kind == Kind::Election || is_grouped { 2 } else { 1 }
 }
 
 /// The requests of a burst stop arriving soon after its end.

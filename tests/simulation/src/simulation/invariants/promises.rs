@@ -65,7 +65,10 @@ fn is_steady(scene: &Scene, client: usize, node: usize, since: Instant) -> bool 
     let is_dead =
         scene.setting.dead_node == Some(node) && scene.health.link_was(client, node, Link::Cut, since);
 
-    (is_reachable || is_dead)
+    // In the recovery phase, a dead node may be silent instead of refusing.
+    let refuses = is_dead && !scene.faulty[client].contains(&node);
+
+    (is_reachable || refuses)
         && scene.health.lost[node] <= since
         && !scene.health.was_outvoted(node, since)
         && scene.has_right_clock(node)

@@ -9,7 +9,7 @@ use super::holds::successions;
 use super::leaders::has_cpu;
 use super::{Verdict, forbid};
 use crate::simulation::event::Event;
-use crate::simulation::scene::{Hold, Phase, Scene};
+use crate::simulation::scene::{Hold, Phase, Scene, Step};
 
 /// A timer that is due may fire just after a tick.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -23,7 +23,10 @@ pub(super) fn true_cancellation(scene: &Scene, event: &Event<'_>) -> Verdict {
         return Ok(());
     }
 
-    forbid(hold.timely_step().is_some(), || format!("call {} is cancelled in a step", hold.call))?;
+    // A step of the clocks can shorten the validity so that an ordinary step no longer fits.
+    let fits =
+        |step: Step| step.is_long || scene.stepped_ahead.is_none() || step.end <= hold.held.valid_until();
+    forbid(hold.timely_step().is_some_and(fits), || format!("call {} is cancelled in a step", hold.call))?;
 
     forbid(hold.env.now() < inner_step_defers_until(scene, hold), || {
         format!("call {} is cancelled in a step of an inner lock", hold.call)

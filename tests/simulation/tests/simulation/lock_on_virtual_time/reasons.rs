@@ -1,6 +1,7 @@
 //! The reason why a lock is taken, and the forced revocation of one checked holder.
 
 use redlock::testing::faulty::Fault;
+use redlock::testing::virtual_env::ClientClock;
 use redlock::{FencingToken, HoldReason, Holding, LockGuard, RevokeError};
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
@@ -64,7 +65,7 @@ fn waiter_is_told_of_an_abandoned_step_at_once() {
 }
 
 #[test]
-fn revoked_lock_keeps_its_holder_and_is_forced_at_once() {
+fn revoked_lock_keeps_its_dead_holder_and_is_forced_at_once() {
     let world = World::new(3);
     let [holder, operator] = [(); 2].map(|()| world.client());
     let guard = die(&world, &holder);
@@ -73,7 +74,10 @@ fn revoked_lock_keeps_its_holder_and_is_forced_at_once() {
     assert!(matches!(dead.reason, HoldReason::TakeoverDelay { .. }), "{dead:?}");
 
     for _ in 0..2 {
-        assert!(matches!(world.within(SECOND, operator.locks.revoke("a")), Err(RevokeError::TooLong { .. })));
+        assert!(matches!(
+            world.within(6 * SECOND, operator.locks.revoke("a")),
+            Err(RevokeError::TooLong { .. })
+        ));
         let reason = look(&world, &operator).reason;
         assert!(
             matches!(&reason, HoldReason::Revoked { holder, .. } if holder.as_deref() == dead.holder.as_ref()),
@@ -83,6 +87,32 @@ fn revoked_lock_keeps_its_holder_and_is_forced_at_once() {
 
     world.within(SECOND, operator.locks.force_revoke_token("a", guard.fencing_token().unwrap())).unwrap();
     assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn dead_holder_is_forced_after_half_of_its_ttl() {
+    let world = World::new(3);
+    let [holder, operator] = [(); 2].map(|()| world.client());
+    let _guard = die(&world, &holder);
+    world.sim.advance(35 * SECOND);
+
+    world.within(6 * SECOND, operator.locks.force_revoke("a")).unwrap();
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn wrong_clocks_free_no_lock_that_a_live_holder_relies_on() {
+    let world = World::new(3);
+    let holder = world.client();
+    let guard = world.within(SECOND, holder.locks.lock("a").takeover_delay(HOUR).acquire()).unwrap();
+    world.nodes.iter().for_each(|node| node.step_clock(60_000_000));
+
+    let ahead = world.sim.client(ClientClock { rate_ppm: 0, offset: HOUR });
+    let operator = world.sim.block_on(world.near().env(ahead).build()).unwrap();
+    assert!(guard.is_valid());
+
+    world.within(HOUR, operator.force_revoke("a")).unwrap();
+    assert!(!guard.is_valid());
 }
 
 #[test]

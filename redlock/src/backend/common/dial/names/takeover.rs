@@ -130,8 +130,8 @@ impl Dialer {
             return failure;
         }
 
-        let detail = format!("DNS has not answered, so this error may come from another server: {failure}");
-        no_contact(failure.with_kind(NodeErrorKind::Unreachable).with_detail(detail))
+        let failure = failure.about("DNS has not answered, so this error may come from another server");
+        no_contact(failure.with_kind(NodeErrorKind::Unreachable))
     }
 
     pub(in super::super) fn resume_fallback(&self) {
