@@ -93,3 +93,16 @@ pub(super) fn clock_move(from: i64, to: i64) -> Moved {
     let Trust::Moved(moved) = clocks.trust(0, at(1)) else { panic!("the move is too small") };
     moved
 }
+
+#[test]
+fn client_without_a_max_ttl_adopts_only_one_that_covers_its_validity() {
+    use super::restart::MaxTtlSource;
+
+    let read = |node| MaxTtlSource::Unstated.read(&[node, AWAY]).map(|ttl| ttl.get().as_secs());
+    let nodes = [EMPTY, admitted(1, SHORTER), admitted(1, OURS), admitted(1, LONGER)];
+    assert_eq!(nodes.map(read), [None, None, Some(30), Some(60)]);
+
+    let sources =
+        [MaxTtlSource::Client, MaxTtlSource::Unstated, MaxTtlSource::Nodes, MaxTtlSource::NodesIfLonger];
+    assert_eq!(sources.map(MaxTtlSource::needs_marker), [false, false, true, true]);
+}

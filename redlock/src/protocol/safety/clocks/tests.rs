@@ -178,6 +178,16 @@ fn slight_setback_blames_no_own_clock() {
 }
 
 #[test]
+fn slight_setback_of_one_clock_does_not_hide_a_jump_of_the_others() {
+    let mut world = World::new();
+    world.watch(2);
+    world.offsets = [-500_000, 60_000_000, 60_000_000, 60_000_000, 60_000_000];
+    world.watch(1);
+
+    assert_eq!(world.clocks.culprit(world.now), ClockFault::Own);
+}
+
+#[test]
 fn setback_earns_no_trust_for_a_clock_that_was_ahead() {
     let mut world = World::new();
     world.offsets[0] += 500_000;

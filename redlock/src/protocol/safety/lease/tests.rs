@@ -1,6 +1,7 @@
 //! The rules that the model checker leaves out: minimum hold times, takeover delays, limits and
 //! clocks.
 
+mod clock_jumps;
 mod holds;
 mod inner_steps;
 mod leftovers;

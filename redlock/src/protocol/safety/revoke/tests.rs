@@ -482,6 +482,10 @@ fn validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_lon
     doubtful.nodes[0].rejection = Some(Rejection::Unjudged);
     assert_eq!(validity_in(&doubtful, 0), Some(30));
 
+    let mut lacking = stamped(stamp(StampKind::LongStep), [35, 0, 0]);
+    lacking.nodes[1].content = Content::Vacant;
+    assert_eq!(validity_in(&lacking, 0), Some(30));
+
     let mut revoked = stamped(stamp(StampKind::Revoked), [35, 35, 0]);
     let Content::Writer(key) = &mut revoked.nodes[0].content else { unreachable!() };
     key.owner = (&A.tombstone()).into();

@@ -112,6 +112,11 @@ fn round_ends_by_the_stamp_or_after_max_ttl() {
 }
 
 #[test]
+fn later_stamp_can_show_an_earlier_end_of_the_round() {
+    assert_eq!(strays_after(&[(0, "u--"), (1, "s--"), (2, "s--"), (3, "s--")]), 1);
+}
+
+#[test]
 fn each_owner_has_its_own_round() {
     assert_eq!(strays_after(&[(0, "-y-"), (1, "uy-"), (2, "uy-"), (3, "uy-")]), 1);
 }

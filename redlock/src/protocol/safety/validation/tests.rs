@@ -244,3 +244,14 @@ fn eviction_stops_only_new_locks() {
         assert_eq!(alone(with(Facts::Grant(GrantFacts { is_extension: true, ..grant }))), Ok(()));
     }
 }
+
+#[test]
+fn longer_quarantine_allows_only_extensions_and_proves_only_keys() {
+    let membership = Membership::LongerQuarantine(Duration::MAX);
+    let rejection = Rejection::LongerQuarantine(Duration::MAX);
+    let grant = |is_extension| alone(with(Facts::Grant(GrantFacts { membership, is_extension, ..GRANT })));
+
+    assert_eq!([false, true].map(grant), [Err(rejection), Ok(())]);
+    assert_eq!(alone(judged(Purpose::Query, membership, Trust::Trusted)), Err(rejection));
+    assert!(rejection.keeps_keys());
+}

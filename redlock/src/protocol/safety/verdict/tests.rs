@@ -1,3 +1,4 @@
+mod longer_quarantines;
 mod records;
 
 use std::time::Duration;

@@ -180,3 +180,75 @@ fn latest_overlap(spans: impl Iterator<Item = (Instant, Instant)>, count: usize)
 
     spans.iter().map(|&(_, end)| end).filter(|&end| running_at(end) >= count).max()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::safety::tests::at;
+
+    /// Records replies: the sentinel, the size of its group, and the time.
+    fn record(census: &mut Census<u8>, is_listed: bool, replies: &[(usize, usize, u64)]) {
+        for &(id, group_size, millis) in replies {
+            let sentinel = id.to_string();
+            census.record(Naming {
+                sentinel,
+                is_listed,
+                group_size,
+                master: 0,
+                replicas: None,
+                asked_at: at(millis),
+            });
+        }
+    }
+
+    fn after(replies: &[(usize, usize, u64)]) -> Census<u8> {
+        let mut census = Census::default();
+        record(&mut census, true, replies);
+        census
+    }
+
+    #[test]
+    fn sentinel_stays_listed_when_it_replies_at_another_address() {
+        assert_eq!(after(&[]).size(), 1);
+
+        let mut census = after(&[(0, 3, 1)]);
+        record(&mut census, false, &[(0, 3, 2)]);
+        assert!(!census.has_unlisted());
+
+        record(&mut census, false, &[(1, 3, 2)]);
+        assert!(census.has_unlisted());
+    }
+
+    #[test]
+    fn smaller_group_counts_only_if_all_its_members_report_it_later() {
+        let size = |earlier: &[_], millis| {
+            let smaller = [(0, 3, millis), (1, 3, millis), (2, 3, millis)];
+            after(&[earlier, &smaller].concat()).size()
+        };
+
+        assert_eq!([4, 5, 6].map(|millis| size(&[(9, 5, 5)], millis)), [5, 5, 3]);
+        assert_eq!(size(&[(9, 5, 1), (9, 5, 5)], 4), 5);
+        assert_eq!(size(&[(9, 5, 5), (8, 5, 1)], 4), 5);
+        assert_eq!(size(&[(9, 5, 1), (8, 4, 2)], 3), 5);
+    }
+
+    #[test]
+    fn latest_report_of_the_greatest_group_counts() {
+        let reported_at = |replies| after(replies).reported_at;
+        assert_eq!([reported_at(&[(9, 5, 1), (8, 5, 5)]), reported_at(&[(9, 5, 5), (8, 5, 1)])], [at(5); 2]);
+    }
+
+    #[test]
+    fn group_that_has_shrunk_needs_later_replies_to_shrink_again() {
+        let census = after(&[(9, 5, 1), (0, 4, 5), (1, 4, 5), (2, 4, 5), (3, 4, 5)]);
+        assert_eq!((census.size(), census.reported_at), (4, at(5)));
+    }
+
+    #[test]
+    fn oldest_of_too_many_former_sentinels_is_forgotten() {
+        let replies: Vec<_> = (0..MAX_FORMER + 10).map(|id| (id, 3, id as u64)).collect();
+        let census = after(&replies);
+
+        assert_eq!((census.witnesses.len(), &*census.witnesses[0].id), (MAX_FORMER + 3, "7"));
+    }
+}

@@ -567,3 +567,13 @@ fn unwatched_replica_counts_by_a_report_that_was_requested_after_its_listing() {
         assert_eq!(proves(&client, 10), is_proven, "{asked_at} {age:?}");
     }
 }
+
+#[test]
+fn max_ttl_that_only_the_marker_stores_counts_for_at_most_the_default() {
+    let sent = Instant::from_nanos(100_000_000_000);
+    let oldest = |seconds| {
+        let proof = proof_needed(sent, Duration::from_secs(5), Duration::from_secs(seconds), false);
+        sent.saturating_since(proof).as_secs()
+    };
+    assert_eq!([10, 60].map(oldest), [5, 25]);
+}

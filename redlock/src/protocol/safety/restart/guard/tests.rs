@@ -178,6 +178,13 @@ fn clock_that_was_set_back_raises_the_floor_above_its_old_time() {
 }
 
 #[test]
+fn slight_setback_writes_no_floor() {
+    let mut moved = clock_move(5_000_000, 0);
+    moved.caught_up_at = Some(at(3_000));
+    assert!(guard().after_clock_move(admitted(1, OURS), moved, at(2_000), &mut 0, || FRESH).is_none());
+}
+
+#[test]
 fn move_of_our_own_clock_ends_all_trust() {
     let now = at(100_000);
     let mut clocks = clocks_with([0; 3], now);
