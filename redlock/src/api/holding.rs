@@ -62,7 +62,7 @@ impl Holding {
     }
 
     fn command_to_free(&self, name: &LockName) -> String {
-        let token = self.token.filter(|&token| self.has_token(token));
+        let token = self.identifying_token();
         let token = token.map(|token| format!(" --token {token}")).unwrap_or_default();
         let (name, slot) = match name.permit() {
             Some((semaphore, slot)) => (semaphore, format!(" --slot {slot}")),

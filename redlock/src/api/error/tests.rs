@@ -38,6 +38,8 @@ fn busy(left: [Option<u64>; 3], holder: Option<Option<u64>>) -> AcquireError {
         is_own: false,
         stuck: None,
         tokens: 1,
+        counters: Box::default(),
+        is_on_all_nodes: false,
     };
     AcquireError::Busy {
         name: LockName::new("account:9").unwrap(),

@@ -1,5 +1,6 @@
 //! The holder of a lock, as the nodes describe it.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::engine::hold::holder::{Holder, stamp_of};
@@ -90,8 +91,12 @@ pub struct Holding {
     pub(crate) is_own: bool,
     /// The name of the lock, if its holder is gone and a forced revocation would free it sooner.
     pub(crate) stuck: Option<LockName>,
-    /// How many fencing tokens belong to the holder, up to `token`.
+    /// How many fencing tokens belong to the holder, up to a node's counter.
     pub(crate) tokens: u64,
+    /// The greatest counters beside the holder's keys, as many as a quorum has nodes. They differ, because
+    /// a node outside the holder's own quorum has drawn another number.
+    pub(crate) counters: Box<[u64]>,
+    pub(crate) is_on_all_nodes: bool,
 }
 
 impl Holding {
@@ -126,6 +131,10 @@ impl Holding {
             reason = HoldReason::Revoked { holder: former.flatten().map(Box::new) };
         }
 
+        let mut counters: Vec<u64> = replies.iter().filter_map(|reply| reply.counter).collect();
+        counters.sort_unstable_by_key(|&counter| Reverse(counter));
+        counters.truncate(view.quorum.size());
+
         // Without fencing, Redis and memcached store no description, and the counter is another owner's.
         let tokens = newest.map_or(u64::from(holder.is_some()), |(stamp, _)| stamp.tokens);
 
@@ -148,13 +157,23 @@ impl Holding {
             is_own: false,
             stuck: is_stuck.then(|| view.name.clone()),
             tokens,
+            counters: counters.into(),
+            is_on_all_nodes: votes == view.quorum.nodes(),
         }
     }
 
-    /// Whether this is the holder's fencing token, or the number that [`token`](Self::token) shows.
+    /// A token by which a revoker recognises this holder, whichever nodes reply to it. Without all
+    /// replies, `token` may come from a node that lags behind.
+    pub(crate) fn identifying_token(&self) -> Option<FencingToken> {
+        let greatest = self.counters.first().copied().and_then(FencingToken::new);
+        let token = if self.is_on_all_nodes { self.token } else { greatest };
+        token.filter(|&token| self.has_token(token))
+    }
+
+    /// Whether this is the holder's fencing token, or one that a node has drawn in its place.
     pub(crate) fn has_token(&self, token: FencingToken) -> bool {
-        let distance = self.token.and_then(|last| last.get().checked_sub(token.get()));
-        distance.is_some_and(|distance| distance < self.tokens)
+        let mut distances = self.counters.iter().filter_map(|counter| counter.checked_sub(token.get()));
+        distances.any(|distance| distance < self.tokens)
     }
 
     /// The client that has acquired the lock, even if it was revoked since.
@@ -189,6 +208,8 @@ impl Holding {
             is_own: true,
             stuck: None,
             tokens: 1,
+            counters: Box::default(),
+            is_on_all_nodes: false,
         }
     }
 }

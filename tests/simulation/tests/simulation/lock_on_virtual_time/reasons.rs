@@ -116,6 +116,27 @@ fn wrong_clocks_free_no_lock_that_a_live_holder_relies_on() {
 }
 
 #[test]
+fn advised_token_matches_although_the_nodes_have_drawn_different_ones() {
+    for (holder_delays, reader_delays) in
+        [([1, 1, 10], [10, 1, 1]), ([1, 5, 9], [1, 1, 10]), ([1, 5, 9], [1, 10, 1])]
+    {
+        let world = World::new(3);
+        world.nodes[2].step_clock(-20_000);
+        let [holder, reader] = [holder_delays, reader_delays]
+            .map(|delays| world.start(world.links(&delays), |builder| builder.build()));
+        world.within(SECOND, holder.locks.lock("a").takeover_delay(HOUR).acquire()).unwrap().let_expire();
+        world.sim.advance(60 * SECOND);
+
+        let why = look(&world, &reader).why().unwrap();
+        let number = why.split(' ').skip_while(|&word| word != "--token").nth(1).unwrap();
+        let token = FencingToken::new(number.parse().unwrap()).unwrap();
+
+        let operator = world.client();
+        assert!(world.within(HOUR, operator.locks.force_revoke_token("a", token)).unwrap().is_some());
+    }
+}
+
+#[test]
 fn token_of_an_earlier_holder_revokes_nobody() {
     let world = World::new(3);
     let [first, second, operator] = [(); 3].map(|()| world.client());
