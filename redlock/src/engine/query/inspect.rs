@@ -75,6 +75,7 @@ pub struct NodeView {
 
 /// Whether somebody holds a lock: yes, no or unknown. Returned by [`LockView::occupancy`].
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "programs match the `Holding`, so it cannot be boxed")]
 pub enum Occupancy {
     /// A writer, or at least one reader, has the lock on a quorum of nodes.
     Held(Holding),
