@@ -1,5 +1,25 @@
 //! The lock stores that can serve as nodes. Each is behind a cargo feature, and none depends on
 //! another.
+#![cfg_attr(
+    not(all(
+        unix,
+        feature = "config",
+        feature = "etcd",
+        feature = "file",
+        feature = "memcached",
+        feature = "redis",
+        feature = "testing",
+        feature = "zookeeper",
+        feature = "_tls"
+    )),
+    allow(
+        dead_code,
+        unused_imports,
+        unused_macros,
+        unreachable_pub,
+        reason = "no store needs all of the shared modules"
+    )
+)]
 
 #[cfg(feature = "etcd")]
 pub mod etcd;
@@ -26,4 +46,12 @@ pub mod redis;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;
 
-pub(crate) mod common;
+// These modules are shared by the stores.
+pub(crate) mod access;
+pub(crate) mod connection;
+pub(crate) mod examine;
+pub(crate) mod fault;
+pub(crate) mod marker;
+pub(crate) mod record;
+pub(crate) mod settings;
+pub(crate) mod watchers;

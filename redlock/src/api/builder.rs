@@ -24,7 +24,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use crate::api::locks::Locks;
-use crate::backend::common::typos;
+use crate::backend::settings::typos;
 use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, Settings};
 use crate::env::Env;
 use crate::node::Node;

@@ -90,11 +90,11 @@ use rustix::io::Errno;
 
 pub use config::FileConfig;
 
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::quarantine::Quarantine;
-use crate::backend::common::rules::{Decision, Record, Rules};
-use crate::backend::common::watchers::Watchers;
+use crate::backend::fault::Fault;
+use crate::backend::marker::quarantine::Quarantine;
+use crate::backend::record::rules::{Decision, Record, Rules};
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::watchers::Watchers;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 #[cfg(target_os = "linux")]

@@ -1,6 +1,6 @@
 //! Properties of the parsers that backends share, for the fuzzer.
 
-use super::common::marker_text::{floor, head, is_of_a_later_version, parse, tail};
+use super::marker::marker_text::{floor, head, is_of_a_later_version, parse, tail};
 
 /// Panics unless an accepted marker is safe inside a Lua string and survives being written again.
 pub fn marker(input: &str) {

@@ -35,11 +35,11 @@ pub use config::{MemcachedConfig, TlsFiles};
 
 use shard::Shard;
 
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::diagnosis;
-use crate::backend::common::dispatch::Dispatch;
-use crate::backend::common::findings;
-use crate::backend::common::task::Task;
+use crate::backend::connection::dispatch::Dispatch;
+use crate::backend::connection::task::Task;
+use crate::backend::examine::diagnosis;
+use crate::backend::examine::findings;
+use crate::backend::settings::config_error::StoreConfigError;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{

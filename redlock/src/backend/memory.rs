@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use futures::future::select;
 
-use crate::backend::common::refused;
-use crate::backend::common::rules::{Decision, Record, Rules};
-use crate::backend::common::watchers::Watchers;
+use crate::backend::record::refused;
+use crate::backend::record::rules::{Decision, Record, Rules};
+use crate::backend::watchers::Watchers;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{

@@ -42,12 +42,12 @@ use futures::future::BoxFuture;
 
 pub use config::ZooKeeperConfig;
 
-use crate::backend::common::access::Greeting;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::task::Task;
-use crate::backend::common::tls_files::TlsProfile;
-use crate::backend::common::{incarnation_of, quarantine};
+use crate::backend::access::Greeting;
+use crate::backend::access::tls_files::TlsProfile;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::connection::task::Task;
+use crate::backend::marker::{incarnation_of, quarantine};
+use crate::backend::settings::config_error::StoreConfigError;
 use crate::compact::boxed;
 use crate::env::Env;
 use crate::id::{Instant, LockName};

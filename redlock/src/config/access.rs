@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind};
 use crate::api::builder::NodeConfig;
-use crate::backend::common::login::{Password, PasswordFile};
+use crate::backend::access::login::{Password, PasswordFile};
 
 /// The table's password with its entry. If it has none and `is_wanted`, that of the
 /// [`Reader`](super::Reader).

@@ -15,8 +15,8 @@ use super::duration;
 use super::node_list;
 use super::value::{Integer, Item, Lines, Value, parse_boolean};
 use super::{ConfigError, ConfigErrorKind};
-use crate::backend::common::login::Password;
-use crate::backend::common::typos;
+use crate::backend::access::login::Password;
+use crate::backend::settings::typos;
 
 /// The source of a configuration.
 pub(super) struct Document<'a> {

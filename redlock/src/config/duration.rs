@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::backend::common::typos;
+use crate::backend::settings::typos;
 use crate::id::debug_as_message;
 
 /// The accepted format, for error messages.

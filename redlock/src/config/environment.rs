@@ -15,10 +15,10 @@ use super::{ConfigError, ConfigErrorKind};
 #[cfg(feature = "redis")]
 use super::{node_list, redis};
 use crate::api::builder::NodeConfig;
-use crate::backend::common::login::Password;
-use crate::backend::common::typos;
+use crate::backend::access::login::Password;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
+use crate::backend::settings::typos;
 use crate::telemetry::events;
 pub(super) use access::expects_tls;
 

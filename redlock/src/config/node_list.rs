@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 
 use toml::de::DeValue;
 
-use crate::backend::common::typos;
+use crate::backend::settings::typos;
 
 const QUOTES: [char; 2] = ['"', '\''];
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use super::document::Document;
 use super::{Config, environment, from_document};
 use super::{ConfigError, ConfigErrorKind};
-use crate::backend::common::login::{Password, PasswordFile};
-use crate::backend::common::small_file;
+use crate::backend::access::login::{Password, PasswordFile};
+use crate::backend::access::small_file;
 
 /// Reads a [`Config`] whose password is stored elsewhere, for example in a file of its own or a
 /// secret store.

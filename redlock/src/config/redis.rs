@@ -7,10 +7,10 @@ use std::path::Path;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind, access, due, tls, unused};
 use crate::api::builder::NodeConfig;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::login::Login;
-use crate::backend::common::typos;
+use crate::backend::access::login::Login;
 use crate::backend::redis::RedisConfig;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::typos;
 
 /// Reads the nodes of `[lock.redlock]`. Relative paths start in `folder`.
 pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeConfig>, ConfigError> {

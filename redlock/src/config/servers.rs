@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::document::Table;
 use super::{ConfigError, ConfigErrorKind, access};
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::login::Login;
-use crate::backend::common::typos;
+use crate::backend::access::login::Login;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::typos;
 
 /// Passes `addrs` to `parse`; the default is this machine.
 pub(super) fn addresses<T>(

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::access::rule_for_path;
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind};
-use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::access::tls_files::TlsFiles;
 
 /// The longest name that an error repeats.
 const MAX_PATH_BYTES: usize = 1_024;

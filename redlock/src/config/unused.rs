@@ -6,7 +6,7 @@
 use super::document::Table;
 use super::{ConfigError, ConfigErrorKind};
 use crate::api::builder::NodeConfig;
-use crate::backend::common::login::Password;
+use crate::backend::access::login::Password;
 
 const LOGIN_KEYS: [&str; 3] = ["username", "password", "passwordFile"];
 const TLS_KEYS: [&str; 3] = ["caFile", "certFile", "keyFile"];

@@ -2,7 +2,7 @@
 
 use toml::de::DeValue;
 
-use crate::backend::common::typos;
+use crate::backend::settings::typos;
 
 /// Has no `Debug`, because it may contain a password.
 pub(super) enum Value {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind, servers, tls};
-use crate::backend::common::config_error::StoreConfigError;
+use crate::backend::settings::config_error::StoreConfigError;
 use crate::backend::zookeeper::ZooKeeperConfig;
 
 /// Relative paths start in `folder`.

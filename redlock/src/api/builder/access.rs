@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{BuildError, LocksBuilder, NodeConfig, Source};
-use crate::backend::common::credentials::{Credentials, Provider};
-use crate::backend::common::login::{Login, Password, PasswordFile};
-use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::access::credentials::{Credentials, Provider};
+use crate::backend::access::login::{Login, Password, PasswordFile};
+use crate::backend::access::tls_files::TlsFiles;
 use crate::telemetry::events;
 
 /// The connection settings that were given to the builder.

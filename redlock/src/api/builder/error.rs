@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::LocksBuilder;
 use crate::api::error::{OutdatedNodeSet, describe_long_delay};
-use crate::backend::common::config_error::StoreConfigError;
+use crate::backend::settings::config_error::StoreConfigError;
 use crate::engine::fleet::start;
 use crate::engine::fleet::voting::preflight;
 use crate::id::{InvalidTtl, LockName, debug_as_message};

@@ -4,7 +4,7 @@
 //! is never corrected, because running clients may hold locks with it.
 
 use super::{BuildError, NodeConfig};
-use crate::backend::common::typos;
+use crate::backend::settings::typos;
 use crate::id::damage;
 
 /// The words that programs and templates print for a value that is not set.

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::BuildError;
-use crate::backend::common::access::Access;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::login::{Login, Password};
-use crate::backend::common::server_config::ServerConfig;
-use crate::backend::common::typos;
-use crate::backend::common::url::{ServerUrl, decode};
+use crate::backend::access::Access;
+use crate::backend::access::login::{Login, Password};
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::server_config::ServerConfig;
+use crate::backend::settings::typos;
+use crate::backend::settings::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::node::{EnsembleNode, Node};
@@ -343,7 +343,7 @@ impl NodeConfig {
             }
             #[cfg(all(feature = "file", windows))]
             Self::File(config) => {
-                let failure = crate::backend::common::fault::Fault::unix_only("a directory of locks");
+                let failure = crate::backend::fault::Fault::unix_only("a directory of locks");
                 return Err(BuildError::Misconfigured {
                     nodes: vec![failure.to_error(&config.address().into())],
                 });

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::{BuildError, LocksBuilder, NodeConfig, WaitFor};
-use crate::backend::common::endpoint::Endpoint;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::engine::fleet::Driver;
 use crate::engine::settings::Settings;
 use crate::node::is_this_machine;

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use super::user_node::UserNode;
 use super::{BuildError, LocksBuilder, Source, unguardable};
-use crate::backend::common::fault::lack_of_descriptors;
+use crate::backend::fault::lack_of_descriptors;
 use crate::engine::fleet::start;
 use crate::engine::settings::Settings;
 use crate::env::Env;

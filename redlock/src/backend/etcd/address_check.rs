@@ -9,9 +9,9 @@ use super::channel;
 use super::failure::Doubt;
 use super::identity::{LeaseTest, Membership, WORDING};
 use super::state::EtcdState;
-use crate::backend::common::addresses::compare_all;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::task::within;
+use crate::backend::connection::addresses::compare_all;
+use crate::backend::connection::task::within;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Finding, Severity};
 use crate::protocol::safety::addresses::StoreIdentity;
 

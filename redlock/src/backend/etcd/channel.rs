@@ -11,10 +11,10 @@ use tonic::transport::Uri;
 
 use super::failure::{Doubt, Failure, Result};
 use super::socket::Socket;
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::fault::Fault;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Effect, NodeErrorKind};
 
 /// The interval of HTTP/2 pings. They close a dead socket that has been replaced but still carries

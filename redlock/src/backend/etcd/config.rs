@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::backend::common::access::DEFAULT_CONNECT_TIMEOUT;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::login::Password;
-use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
-pub use crate::backend::common::tls_files::TlsFiles;
-use crate::backend::common::typos;
+use crate::backend::access::DEFAULT_CONNECT_TIMEOUT;
+use crate::backend::access::login::Password;
+pub use crate::backend::access::tls_files::TlsFiles;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
+use crate::backend::settings::typos;
 use crate::protocol::safety::replacement::QuarantineTimer;
 
 const ETCD: ServerKind = ServerKind {

@@ -11,10 +11,10 @@ use super::identity::{Origin as _, unless_denied};
 use super::keys::TOP;
 use super::state::EtcdState;
 use super::txn;
-use crate::backend::common::addresses::STRAY_ADVICE;
-use crate::backend::common::diagnosis;
-use crate::backend::common::task::{sleep, within};
-use crate::backend::common::version_numbers;
+use crate::backend::connection::addresses::STRAY_ADVICE;
+use crate::backend::connection::task::{sleep, within};
+use crate::backend::examine::diagnosis;
+use crate::backend::examine::version_numbers;
 use crate::id::Instant;
 use crate::node::{Code, Examination, Expiring, Finding, Identity, NodeErrorKind, unreachable_advice};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use etcd_client::Error;
 
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::within;
+use crate::backend::connection::task::within;
+use crate::backend::fault::Fault;
 use crate::env::Env;
 use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
@@ -240,7 +240,7 @@ fn of_transport(text: &str, causes: &str, doubt: Doubt) -> Failure {
     if contains_any(&all, &["certificate", "BadCertificate", "HandshakeFailure", "corrupt message", "alert"])
     {
         #[cfg(feature = "_tls")]
-        let failure = Failure::from(crate::backend::common::handshake::failed(NodeErrorKind::Tls, causes));
+        let failure = Failure::from(crate::backend::access::handshake::failed(NodeErrorKind::Tls, causes));
         #[cfg(not(feature = "_tls"))]
         let failure = Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
 

@@ -15,7 +15,7 @@ use etcd_client::{
 
 use super::keys::TOP;
 use super::leases::{NO_LOCK_BIT, random_id};
-use crate::backend::common::addresses::Wording;
+use crate::backend::connection::addresses::Wording;
 use crate::env::Env;
 use crate::protocol::safety::addresses::StoreIdentity;
 

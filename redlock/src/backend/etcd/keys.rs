@@ -3,7 +3,7 @@
 //! The main key of a lock is `prefix:name`. All other keys begin with a reserved prefix, and a main
 //! key that happens to begin the same way is escaped.
 
-use crate::backend::common::main_key;
+use crate::backend::record::main_key;
 use crate::id::LockName;
 
 /// The key prefix of fencing counters.

@@ -8,7 +8,7 @@ use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp, TxnOpResponse};
 use super::failure::{Failure, Result};
 use super::keys;
 use super::state::EtcdState;
-use crate::backend::common::period::parse;
+use crate::backend::record::period::parse;
 use crate::id::Instant;
 use crate::node::{PeriodRecord, PeriodRequest};
 

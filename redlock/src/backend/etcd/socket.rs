@@ -14,7 +14,7 @@ use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 
 /// The handle of one socket.
 pub(super) struct Socket {

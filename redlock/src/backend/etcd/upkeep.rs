@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use super::state::EtcdState;
-use crate::backend::common::task::Task;
+use crate::backend::connection::task::Task;
 #[cfg(feature = "_tls")]
-use crate::backend::common::task::sleep;
+use crate::backend::connection::task::sleep;
 #[cfg(feature = "_tls")]
 use crate::telemetry::NodeWarnings;
 

@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::failure::{Failure, Result};
 use super::state::EtcdState;
-use crate::backend::common::task::{sleep, within};
+use crate::backend::connection::task::{sleep, within};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 

@@ -23,7 +23,7 @@ use super::failure::{Result, cannot};
 use super::file_system::FileSystem;
 use super::folder::Folder;
 use super::machine::{FOLDER, Machine, implied_offsets};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::NodeErrorKind;
 
 /// The names of the folders in a directory of locks.

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::machine::Machine;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::server_config::DEFAULT_PREFIX;
-use crate::backend::common::url::decode_strictly;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::server_config::DEFAULT_PREFIX;
+use crate::backend::settings::url::decode_strictly;
 use crate::protocol::safety::replacement::QuarantineTimer;
 
 /// The lock directory, and how its locks are named.

@@ -33,7 +33,7 @@ use super::machine::Machine;
 use super::number_file::{NumberFile, read_number};
 use super::record::encode_number;
 use super::root::Root;
-use crate::backend::common::fault::{Fault, lacks_descriptors};
+use crate::backend::fault::{Fault, lacks_descriptors};
 use crate::env::Env;
 use crate::id::{FencingToken, Instant};
 use crate::node::NodeErrorKind;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::NodeErrorKind;
 
 pub(super) type Result<T, E = Fault> = std::result::Result<T, E>;

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use super::failure::{Result, cannot};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::{Code, Finding, NodeErrorKind};
 
 /// File systems that other machines may share. We cannot rely on those machines to share our

@@ -2,7 +2,7 @@
 
 use super::name::{Key, hash, name_of};
 use super::record::{decode_number, encode_number};
-use crate::backend::common::rules::Record;
+use crate::backend::record::rules::Record;
 use crate::node::Description;
 
 /// Checks that any record that decodes also survives a round trip, and that any description does

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
 
-use crate::backend::common::fault::lacks_descriptors;
+use crate::backend::fault::lacks_descriptors;
 use crate::node::GuardGap;
 #[cfg(target_os = "linux")]
 use private_tmp::contains as is_in_private_tmp;

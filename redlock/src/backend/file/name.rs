@@ -2,7 +2,7 @@
 
 use percent_encoding::{percent_decode_str, percent_encode_byte};
 
-use crate::backend::common::main_key;
+use crate::backend::record::main_key;
 use crate::id::LockName;
 
 /// The longest file name. File systems allow 255 bytes.

@@ -11,8 +11,8 @@ use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
 use rustix::io::Errno;
 use tokio::io::unix::AsyncFd;
 
-use crate::backend::common::task::Task;
-use crate::backend::common::watchers::Watchers;
+use crate::backend::connection::task::Task;
+use crate::backend::watchers::Watchers;
 use crate::env::{Env, lock};
 use crate::id::LockName;
 

@@ -13,9 +13,9 @@ use super::directory::{Access, Clocks, OpenDirectory};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
 use super::root::Root;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::incarnation_of;
-use crate::backend::common::quarantine::Quarantine;
+use crate::backend::fault::Fault;
+use crate::backend::marker::incarnation_of;
+use crate::backend::marker::quarantine::Quarantine;
 use crate::env::{Env, lock};
 use crate::node::{Cause, Incarnation, NodeErrorKind};
 

@@ -11,7 +11,7 @@ use super::directory::{Clocks, OpenDirectory};
 use super::failure::{Result, damaged};
 use super::folder::Folder;
 use super::name::{Key, name_of};
-use crate::backend::common::period::{parse, sweep_sample};
+use crate::backend::record::period::{parse, sweep_sample};
 use crate::env::Env;
 use crate::node::{NamePage, PeriodRecord, PeriodRequest, PeriodWrite};
 

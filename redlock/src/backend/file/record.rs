@@ -4,7 +4,7 @@
 use std::str::{FromStr, Lines};
 
 use super::name::{Key, hash};
-use crate::backend::common::rules::Record;
+use crate::backend::record::rules::Record;
 use crate::id::{Instant, OwnerToken};
 use crate::node::Description;
 

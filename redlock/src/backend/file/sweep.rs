@@ -11,7 +11,7 @@ use rustix::fs::fstatvfs;
 use super::cursor::Cursor;
 use super::directory::{Clocks, LEAD, OpenDirectory};
 use super::failure::{Result, may_be_full};
-use crate::backend::common::rules::Record;
+use crate::backend::record::rules::Record;
 
 /// How many files are checked at a time.
 const BATCH_SIZE: usize = 12;

@@ -22,8 +22,8 @@ use super::directory::OpenDirectory;
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::folder::is_same_file;
 use super::name::Key;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::rules::Record;
+use crate::backend::fault::Fault;
+use crate::backend::record::rules::Record;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 

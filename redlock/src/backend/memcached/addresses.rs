@@ -9,9 +9,9 @@ use super::clock::Process;
 use super::connection::Connection;
 use super::link::{ServerId, identify, read_identity};
 use super::shard::Shard;
-use crate::backend::common::addresses::{Wording, compare_all};
-use crate::backend::common::dial::shared_name;
-use crate::backend::common::fault::Fault;
+use crate::backend::connection::addresses::{Wording, compare_all};
+use crate::backend::connection::dial::shared_name;
+use crate::backend::fault::Fault;
 use crate::node::{Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::StoreIdentity;
 

@@ -20,8 +20,8 @@ use super::failure::protocol_error;
 use super::keys;
 use super::link::{call, number};
 use super::shard::{Session, Shard};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::marker_text::Text;
+use crate::backend::fault::Fault;
+use crate::backend::marker::marker_text::Text;
 
 impl Session {
     /// The key of the canary for the session's marker. `None` if there is no marker, or if this

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backend::common::access::Greeting;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::login::Login;
-use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
-pub use crate::backend::common::tls_files::TlsFiles;
-use crate::backend::common::tls_files::TlsProfile;
-use crate::backend::common::typos;
+use crate::backend::access::Greeting;
+use crate::backend::access::login::Login;
+pub use crate::backend::access::tls_files::TlsFiles;
+use crate::backend::access::tls_files::TlsProfile;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
+use crate::backend::settings::typos;
 use crate::env::Env;
 use crate::node::GuardGap;
 
@@ -196,7 +196,7 @@ impl MemcachedConfig {
         #[cfg(feature = "_tls")]
         if self.server.access.tls.is_some() {
             for server in &self.server.endpoints {
-                crate::backend::common::tls::server_name(&server.host)?;
+                crate::backend::access::tls::server_name(&server.host)?;
             }
         }
 

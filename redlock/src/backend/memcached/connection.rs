@@ -14,9 +14,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::codec::{Command, Commands, Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
-use crate::backend::common::dial::Stream;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::Control;
+use crate::backend::connection::dial::Stream;
+use crate::backend::connection::reconnect::Control;
+use crate::backend::fault::Fault;
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
@@ -322,7 +322,7 @@ mod tests {
     use proptest::test_runner::{RngSeed, TestRunner};
 
     use super::*;
-    use crate::backend::common::misorder::{Slip, faults, misorder};
+    use crate::backend::connection::misorder::{Slip, faults, misorder};
     use crate::env::RealEnv;
 
     /// Builds the correct reply to a command. `number` is encoded in the item or statistic so that

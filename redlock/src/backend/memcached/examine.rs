@@ -8,7 +8,7 @@ use super::failure::protocol_error;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
 use super::{eviction, keys};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::{Code, Effect, Examination, Finding, Forecast, Hazard, Level, is_this_machine};
 
 type Stats = [(String, String)];

@@ -3,8 +3,8 @@
 use std::io;
 
 use super::codec::SETTINGS;
-use crate::backend::common::fault::{Fault, io_message};
-use crate::backend::common::handshake;
+use crate::backend::access::handshake;
+use crate::backend::fault::{Fault, io_message};
 use crate::node::{Cause, NodeErrorKind};
 
 /// The advice for a server that does not behave like memcached.

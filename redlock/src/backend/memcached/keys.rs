@@ -7,7 +7,7 @@
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use sha2::{Digest, Sha256};
 
-use crate::backend::common::main_key::{ESCAPED, LEAD, plain};
+use crate::backend::record::main_key::{ESCAPED, LEAD, plain};
 use crate::id::{Incarnation, LockName};
 
 /// The prefix of a main key that is hashed, because its escaped form is too long.

@@ -14,14 +14,16 @@ use super::failure::{may_need_tls, of_dial, protocol_error};
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
 use super::{addresses, canary, eviction, keys};
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::dial::switches::{Route, Watched};
-use crate::backend::common::dial::{Stream, gets_reaction};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::incarnation_of;
-use crate::backend::common::marker_text;
-use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
-use crate::backend::common::silence::until_silent;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::connection::dial::switches::{Route, Watched};
+use crate::backend::connection::dial::{Stream, gets_reaction};
+use crate::backend::connection::reconnect::{
+    ConnectionState, ControlRequest, confirm_unmatched, keep_connected,
+};
+use crate::backend::connection::silence::until_silent;
+use crate::backend::fault::Fault;
+use crate::backend::marker::incarnation_of;
+use crate::backend::marker::marker_text;
 use crate::env::random_number;
 use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::balancer::Destination;

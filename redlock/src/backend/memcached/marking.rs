@@ -7,9 +7,9 @@ use super::codec::{Item, Pipeline, Response};
 use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
-use crate::backend::common::marker_change::{NewMarker, QuarantineTimes, changed};
-use crate::backend::common::marker_text;
-use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::connection::reconnect::ControlRequest;
+use crate::backend::marker::marker_change::{NewMarker, QuarantineTimes, changed};
+use crate::backend::marker::marker_text;
 use crate::id::micros;
 use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
 

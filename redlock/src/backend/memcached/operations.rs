@@ -8,8 +8,8 @@ use super::keys;
 use super::pending::Requests;
 use super::shard::{Marker, Session, Shard};
 use super::vote::{Holder, MAX_ATTEMPTS, Snapshot, Vote, remaining};
-use crate::backend::common::reconnect::ControlRequest;
-use crate::backend::common::refused;
+use crate::backend::connection::reconnect::ControlRequest;
+use crate::backend::record::refused;
 use crate::id::{LockName, OwnerToken};
 use crate::node::{
     AcquireRequest, Effect, ExtendRequest, Inspection, NodeError, NodeErrorKind, OwnerId, Raise,

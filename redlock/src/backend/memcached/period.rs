@@ -7,8 +7,8 @@ use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::keys;
 use super::shard::Shard;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::period::parse;
+use crate::backend::fault::Fault;
+use crate::backend::record::period::parse;
 use crate::node::{Effect, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest};
 
 /// The maximum number of attempts when other clients keep changing the record concurrently.

@@ -21,7 +21,7 @@ use super::ends::Write;
 use super::pending::Sent;
 use super::shard::{Marker, Session, Shard};
 use super::{eviction, keys, link};
-use crate::backend::common::refused;
+use crate::backend::record::refused;
 use crate::id::{Instant, LockName, OwnerToken, millis_up};
 use crate::node::{
     Description, Effect, Fence, Grant, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason, Reply,

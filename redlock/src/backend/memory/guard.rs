@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::{MemoryNode, Table};
-use crate::backend::common::rules::Decision;
+use crate::backend::record::rules::Decision;
 use crate::env::lock;
 use crate::id::{Instant, NodeSetConfig, micros};
 use crate::node::fence::MAX_LEAD_MICROS;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::backend::common::rules::{Decision, Record};
+use crate::backend::record::rules::{Decision, Record};
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{AcquireRequest, LockMode, QueuePlace, Refusal, RefusalReason, Reply, Ticket};
 

@@ -5,7 +5,7 @@
 //! rules, applied to a record that shows only that reader's entry.
 
 use super::{MemoryNode, Table};
-use crate::backend::common::rules::{Decision, Record, Rules};
+use crate::backend::record::rules::{Decision, Record, Rules};
 use crate::id::owner::SHARED_OWNER;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{AcquireRequest, Description, LockMode, OwnerId, ReaderEntry, Refusal, RefusalReason};

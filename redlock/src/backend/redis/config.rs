@@ -9,16 +9,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backend::common::access::DEFAULT_CONNECT_TIMEOUT;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::login::{Login, Password, PasswordFile};
-use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
-pub use crate::backend::common::tls_files::TlsFiles;
-use crate::backend::common::tls_files::TlsProfile;
-use crate::backend::common::typos;
+use crate::backend::access::DEFAULT_CONNECT_TIMEOUT;
+use crate::backend::access::login::{Login, Password, PasswordFile};
+pub use crate::backend::access::tls_files::TlsFiles;
+use crate::backend::access::tls_files::TlsProfile;
+use crate::backend::connection::dial::Dialer;
 use crate::backend::redis::config::topology::Topology;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
+use crate::backend::settings::typos;
 use crate::env::Env;
 use crate::protocol::safety::replacement::QuarantineTimer;
 

@@ -15,8 +15,8 @@ use zookeeper_client::StateWatcher;
 
 use super::connect::{ConnectError, Connection, Target};
 use super::four_letter_words::{Load, load};
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::task::{sleep, within};
+use crate::backend::connection::dial::Dialer;
+use crate::backend::connection::task::{sleep, within};
 use crate::env::lock;
 
 #[derive(Default)]

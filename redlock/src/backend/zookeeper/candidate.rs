@@ -13,8 +13,8 @@ use super::identity::EnsembleIdentity;
 use super::opening::{Marker, create_marker, timed_set_up};
 use super::session::Session;
 use super::state::ZooKeeperState;
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::fault::Fault;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::fault::Fault;
 use crate::env::lock;
 
 pub(super) struct Candidate {

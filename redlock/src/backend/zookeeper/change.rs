@@ -15,8 +15,8 @@ use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
 use super::swept::Swept;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::refused;
+use crate::backend::fault::Fault;
+use crate::backend::record::refused;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::node::fence::{keep_for, next_counter};
 use crate::node::{

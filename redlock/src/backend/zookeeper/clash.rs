@@ -10,7 +10,7 @@ use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::{NameState, found};
 use super::state::ZooKeeperState;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// The parent znode of a name that looks like a lock or waiter znode.

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::login::Login;
-use crate::backend::common::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
-use crate::backend::common::typos;
-use crate::backend::common::url::{ServerUrl, decode_strictly};
+use crate::backend::access::login::Login;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::server_config::{DEFAULT_PREFIX, ServerConfig, ServerKind};
+use crate::backend::settings::typos;
+use crate::backend::settings::url::{ServerUrl, decode_strictly};
 use crate::protocol::safety::replacement::QuarantineTimer;
 
 const ZOOKEEPER: ServerKind = ServerKind {

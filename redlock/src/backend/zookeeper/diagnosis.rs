@@ -6,10 +6,10 @@ use zookeeper_client::Error;
 use super::connect::ConnectError;
 use super::four_letter_words::{Load, TIMEOUT, load_on, speaks_other_protocol};
 use super::state::ZooKeeperState;
-use crate::backend::common::dial::{Dialer, Stream};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::{Fault, permanent_kind};
-use crate::backend::common::task::within;
+use crate::backend::connection::dial::{Dialer, Stream};
+use crate::backend::connection::task::within;
+use crate::backend::fault::{Fault, permanent_kind};
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Cause, NodeErrorKind};
 
 const LIMIT_QUESTION: &str = "does this machine have more connections to it than maxClientCnxns allows?";
@@ -129,7 +129,7 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<Stream, Diagnosis> 
 
     #[cfg(feature = "_tls")]
     if let Some(tls) = dialer.current_tls().await {
-        let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, stream);
+        let handshake = crate::backend::access::tls::handshake(tls.config.clone(), &member.host, stream);
         let mut failure = match dialer.timed("the TLS handshake", handshake).await {
             Ok(stream) => return Ok(Stream::Tls(Box::new(stream))),
             Err(failure) => failure,
@@ -153,7 +153,7 @@ mod tests {
     use std::net::{Shutdown, TcpListener};
 
     use super::*;
-    use crate::backend::common::fixture::ManualEnv;
+    use crate::backend::connection::fixture::ManualEnv;
 
     #[tokio::test]
     async fn member_that_resets_during_the_connect_may_be_full() {

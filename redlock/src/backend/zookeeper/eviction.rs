@@ -12,7 +12,7 @@ use zookeeper_client::{Client, Error};
 
 use super::paths::NamePaths;
 use super::queue::{WOKEN_TIMEOUT, next_event, waiters_ahead};
-use crate::backend::common::task::{sleep, within};
+use crate::backend::connection::task::{sleep, within};
 use crate::env::Env;
 
 /// The pause before each check. If the queue moves faster than this, eviction sends no requests.

@@ -10,11 +10,11 @@ use super::four_letter_words;
 use super::identity::{EnsembleIdentity, Layout, WORDING};
 use super::session::Session;
 use super::state::ZooKeeperState;
-use crate::backend::common::addresses;
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::diagnosis;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::task::within;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::connection::addresses;
+use crate::backend::connection::task::within;
+use crate::backend::examine::diagnosis;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Code, Examination, Finding, NodeError, Severity, is_this_machine};
 
 /// How many round trips are measured.

@@ -2,7 +2,7 @@
 
 use zookeeper_client::Error;
 
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::{Effect, NodeErrorKind};
 
 /// The advice for `AuthFailed`, which the client library returns for both a refused login and a

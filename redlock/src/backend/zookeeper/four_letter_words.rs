@@ -9,10 +9,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::connect::Target;
 use super::state::ZooKeeperState;
-use crate::backend::common::dial::{Dialer, Stream};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::within;
+use crate::backend::connection::dial::{Dialer, Stream};
+use crate::backend::connection::task::within;
+use crate::backend::fault::Fault;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Cause, Code, Finding, unreachable_advice};
 
 /// Longer replies are cut off.

@@ -10,8 +10,8 @@ use zookeeper_client::{Client, Error};
 
 use super::paths::Tree;
 use super::session::found;
-use crate::backend::common::addresses::Wording;
-use crate::backend::common::endpoint::Endpoint;
+use crate::backend::connection::addresses::Wording;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::protocol::safety::addresses::StoreIdentity;
 use crate::protocol::safety::addresses::history::StoredId;
 

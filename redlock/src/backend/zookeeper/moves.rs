@@ -8,9 +8,9 @@ use futures::future::{FutureExt as _, select_all};
 use super::connect::{ConnectError, connect, credentials};
 use super::session::Session;
 use super::state::ZooKeeperState;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::within;
+use crate::backend::connection::task::within;
+use crate::backend::fault::Fault;
+use crate::backend::settings::endpoint::Endpoint;
 
 /// Completes when a member's host name resolves to new addresses that do not lead to the session's
 /// ensemble. `resolved` is the list of addresses from when the session was opened.

@@ -11,8 +11,8 @@ use super::restart_guard::{identify, read_id};
 use super::session::{Session, found};
 use super::state::ZooKeeperState;
 use super::sweep::sweep_at_start;
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::fault::Fault;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::fault::Fault;
 use crate::id::Instant;
 use crate::node::NodeError;
 

@@ -15,8 +15,8 @@ use super::paths::escape;
 use super::pin::{Pin, Pinning, failed_at};
 use super::session::{Session, found};
 use super::state::ZooKeeperState;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::period::{parse, sweep_sample};
+use crate::backend::fault::Fault;
+use crate::backend::record::period::{parse, sweep_sample};
 use crate::id::LockName;
 use crate::node::{NamePage, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
 

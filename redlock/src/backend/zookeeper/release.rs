@@ -14,7 +14,7 @@ use super::record::Holder;
 use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Cause, Inspection, NodeError, OwnerId, Released};
 

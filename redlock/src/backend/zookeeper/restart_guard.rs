@@ -17,7 +17,7 @@ use zookeeper_client::{Client, Stat};
 use super::opening::{create_if_missing, prepare_write};
 use super::session::found;
 use super::state::ZooKeeperState;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::env::fresh_owner;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 use crate::protocol::safety::replacement::{ADMITTED, AgedId};

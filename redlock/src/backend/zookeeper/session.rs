@@ -16,7 +16,7 @@ use super::connect::{Connection, Target};
 use super::heartbeats::Heartbeats;
 use super::paths::{NamePaths, Tree};
 use super::record::{Counter, Holder};
-use crate::backend::common::task::within;
+use crate::backend::connection::task::within;
 use crate::env::{Env, lock};
 use crate::id::Instant;
 

@@ -12,7 +12,7 @@ use super::record::Counter;
 use super::session::Session;
 use super::state::ZooKeeperState;
 use super::swept::Swept;
-use crate::backend::common::task::sleep;
+use crate::backend::connection::task::sleep;
 use crate::env::lock;
 use crate::id::{Instant, LockName};
 

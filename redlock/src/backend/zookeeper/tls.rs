@@ -6,13 +6,13 @@ use rustls::pki_types::ServerName;
 use zookeeper_client::{Error, TlsCa, TlsCerts, TlsIdentity, TlsOptions};
 
 use super::config::MEMBERS;
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::crypto;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::tls::{CA, CERT, KEY, TlsPems};
-use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::access::crypto;
+use crate::backend::access::tls::{CA, CERT, KEY, TlsPems};
+use crate::backend::access::tls_files::TlsFiles;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::fault::Fault;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::NodeErrorKind;
 
 /// Checks that the TLS files are regular files, and that each member's host is a valid certificate

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use super::{CA_FILE, PASSWORD, PASSWORD_FILE, USERNAME, error, trimmed};
 use crate::api::builder::NodeConfig;
-use crate::backend::common::login::{Login, Password, PasswordFile};
-use crate::backend::common::small_file;
-use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::access::login::{Login, Password, PasswordFile};
+use crate::backend::access::small_file;
+use crate::backend::access::tls_files::TlsFiles;
 use crate::config::{Config, ConfigError, Reader};
 use crate::telemetry::events;
 

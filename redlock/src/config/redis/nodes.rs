@@ -2,9 +2,9 @@
 
 use crate::Quorum;
 use crate::api::builder::{NodeConfig, backend_of};
-use crate::backend::common::login::Password;
-use crate::backend::common::typos;
+use crate::backend::access::login::Password;
 use crate::backend::redis::RedisConfig;
+use crate::backend::settings::typos;
 use crate::config::document::Table;
 use crate::config::{ConfigError, ConfigErrorKind};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::backend::common::access::Access;
-use crate::backend::common::login::{Password, PasswordFile};
+use crate::backend::access::Access;
+use crate::backend::access::login::{Password, PasswordFile};
 use crate::config::{Config, ConfigError};
 
 const TABLES: &[&str] = &[

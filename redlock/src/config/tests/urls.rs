@@ -1,7 +1,7 @@
 //! The parts of a URL that mean the same for every kind of server.
 
 use super::*;
-use crate::backend::common::login::Login;
+use crate::backend::access::login::Login;
 
 const SCHEMES: [&str; 4] = ["redis", "memcached", "etcd", "zookeeper"];
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, RawWaker, RawWakerVTable, Waker};
 use std::time::Duration;
 
-use crate::backend::common::watchers::Watchers;
 use crate::backend::memory::MemoryNode;
+use crate::backend::watchers::Watchers;
 use crate::env::{catch_panic, lock, mutex_checks};
 use crate::testing::virtual_env::VirtualEnv;
 use crate::testing::{mutex_around_user_code, real_env};

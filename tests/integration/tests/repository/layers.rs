@@ -35,6 +35,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("config", &["id", "protocol", "node", "telemetry", "backend", "engine", "api", "root"]),
 ];
 
+/// The modules of `backend` that implement a node. The others are shared.
+const STORES: &[&str] = &["etcd", "file", "memcached", "memory", "redis", "zookeeper"];
+
 /// The layers of the engine, from the bottom. A module may use only lower layers.
 const ENGINE: &[&[&str]] = &[
     &["deadline", "open_steps", "settings"],
@@ -129,11 +132,10 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
             }
         }
 
-        let own =
-            file.strip_prefix("backend/").map_or("common", |rest| rest.split(['/', '.']).next().unwrap());
+        let own = file.strip_prefix("backend/").and_then(|rest| rest.split(['/', '.']).next());
         let others = named_after("crate::backend::", &code)
             .into_iter()
-            .filter(|other| *other != own && other != "common");
+            .filter(|other| STORES.contains(&&**other) && own != Some(other));
         if !["api", "config"].contains(&&*module) {
             wrong.extend(others.map(|other| format!("{file}: it must not use the backend {other}")));
         }

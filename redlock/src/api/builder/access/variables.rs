@@ -3,7 +3,7 @@
 use crate::api::builder::{BuildError, LocksBuilder, NodeConfig};
 use crate::api::error::config::{ConfigError, ConfigErrorKind};
 use crate::api::variables::{Place, Stated, Variable, unread_variable};
-use crate::backend::common::endpoint::Endpoint;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::engine::settings::Settings;
 
 impl LocksBuilder {

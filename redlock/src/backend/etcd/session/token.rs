@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use super::{Monitor, ping};
-use crate::backend::common::task::{sleep, within};
+use crate::backend::connection::task::{sleep, within};
 use crate::backend::etcd::channel::log_in;
 use crate::backend::etcd::failure::{Doubt, Result};
 use crate::backend::etcd::keys::TOP;

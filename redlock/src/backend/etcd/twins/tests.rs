@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use super::*;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::fixture::{ManualEnv, TEST_TIMEOUT, local};
+use crate::backend::connection::dial::Dialer;
+use crate::backend::connection::fixture::{ManualEnv, TEST_TIMEOUT, local};
 use crate::backend::etcd::evidence::Survey;
 use crate::backend::etcd::member::Member;
 use crate::backend::etcd::session::Transport;

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags, open};
 
-use crate::backend::common::fault::lacks_descriptors;
+use crate::backend::fault::lacks_descriptors;
 
 /// A line of `mountinfo` in proc(5).
 struct Mount<'a> {

@@ -2,7 +2,7 @@ use std::sync::{Arc, Mutex};
 
 pub(super) use super::server::Server;
 use super::server::{Item, serve};
-pub(super) use crate::backend::common::fixture::*;
+pub(super) use crate::backend::connection::fixture::*;
 pub(super) use crate::backend::memcached::clock::MAX_END;
 use crate::backend::memcached::shard::Shard;
 use crate::backend::memcached::{MemcachedConfig, MemcachedNode};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::backend::common::fixture::{ManualEnv, START_SECONDS};
+use crate::backend::connection::fixture::{ManualEnv, START_SECONDS};
 use crate::env::{Env, lock};
 
 pub(super) type Hook = Box<dyn FnMut(&mut Server, &str) + Send>;

@@ -1,6 +1,6 @@
 //! The findings of a Cluster as one node.
 
-use crate::backend::common::findings;
+use crate::backend::examine::findings;
 use crate::node::{Code, Finding};
 
 /// Merges the masters' findings. Cluster mode is expected here, so that finding is dropped.

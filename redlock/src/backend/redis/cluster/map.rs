@@ -6,11 +6,11 @@ use std::sync::Arc;
 use fred::interfaces::Resp3Frame;
 
 use super::members::Members;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::NodeErrorKind;
 
 /// The number of slots in every Cluster.

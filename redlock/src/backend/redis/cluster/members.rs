@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
-use crate::backend::common::endpoint::Endpoint;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::protocol::safety::addresses::StoreIdentity;
 
 /// The masters that serve slots, and their healthy replicas.

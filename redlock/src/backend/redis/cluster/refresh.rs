@@ -9,11 +9,11 @@ use super::identity::MemberIdentity;
 use super::map::{SlotMap, View};
 use super::seeds::{Seeds, Verdict};
 use super::state::ClusterState;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::{ConnectionState, max_pause};
-use crate::backend::common::task::sleep;
+use crate::backend::connection::reconnect::{ConnectionState, max_pause};
+use crate::backend::connection::task::sleep;
+use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
@@ -255,7 +255,7 @@ fn known_members(state: &ClusterState) -> Vec<Endpoint> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::common::fixture::ManualEnv;
+    use crate::backend::connection::fixture::ManualEnv;
     use crate::backend::redis::cluster::tests::{pair, start};
 
     #[test]

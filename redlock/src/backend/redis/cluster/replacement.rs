@@ -4,8 +4,8 @@ use std::sync::Mutex;
 
 use super::members::Members;
 use super::state::ClusterState;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::Incarnation;
 

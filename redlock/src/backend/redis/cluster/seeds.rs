@@ -11,11 +11,11 @@ use super::identity;
 use super::map::Slots;
 use super::members::Members;
 use super::state::ClusterState;
-use crate::backend::common::addresses::{self, StrayLog, Wording};
-use crate::backend::common::diagnosis;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::{Fault, permanent_kind};
-use crate::backend::common::forming::Forming;
+use crate::backend::connection::addresses::{self, StrayLog, Wording};
+use crate::backend::connection::forming::Forming;
+use crate::backend::examine::diagnosis;
+use crate::backend::fault::{Fault, permanent_kind};
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Cause, Diagnosis, Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::last_seen::{LastSeen, Retention};
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity as _, group_by_store};
@@ -224,7 +224,7 @@ fn no_map(failed: &[(Endpoint, Fault)]) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::common::fixture::local;
+    use crate::backend::connection::fixture::local;
     use crate::backend::redis::codec::failure::refused_command;
 
     fn failed(kind: NodeErrorKind, detail: &str) -> (Endpoint, Fault) {

@@ -1,6 +1,6 @@
 use super::seeds::{Seeds, Verdict};
 use super::*;
-use crate::backend::common::reconnect::ConnectionState;
+use crate::backend::connection::reconnect::ConnectionState;
 use crate::backend::redis::tests::server::*;
 use crate::node::{Cause, Code};
 

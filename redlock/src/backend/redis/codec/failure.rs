@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use fred::error::{Error, ErrorKind};
 
-use crate::backend::common::fault::{Fault, io_message};
-use crate::backend::common::handshake;
+use crate::backend::access::handshake;
+use crate::backend::fault::{Fault, io_message};
 use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
 /// Converts fred's error from a connection attempt into a `Fault`. `tls` is whether the attempt

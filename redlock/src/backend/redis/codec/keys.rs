@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use fred::util::redis_keyslot;
 
-pub(crate) use crate::backend::common::main_key::{escaped, main, name_of, unescaped, write_main};
+pub(crate) use crate::backend::record::main_key::{escaped, main, name_of, unescaped, write_main};
 use crate::node::Ticket;
 
 /// The start of the key of a fencing counter.
@@ -126,7 +126,7 @@ mod tests {
     use proptest::test_runner::RngAlgorithm;
 
     use super::*;
-    use crate::backend::common::main_key::LEAD;
+    use crate::backend::record::main_key::LEAD;
     use crate::id::LockName;
 
     fn name(bytes: impl AsRef<[u8]>) -> LockName {

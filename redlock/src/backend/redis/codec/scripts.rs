@@ -39,7 +39,7 @@ use std::sync::OnceLock;
 
 use super::readers::{self, Action};
 use super::{call_id, keys};
-use crate::backend::common::marker_text::{self, MarkerState};
+use crate::backend::marker::marker_text::{self, MarkerState};
 use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
 use assemble::Constants;

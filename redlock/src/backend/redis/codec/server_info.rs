@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::node::{Cause, Identity, Incarnation, NodeErrorKind};
 
 /// The oldest version that is accepted.

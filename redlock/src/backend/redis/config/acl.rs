@@ -1,7 +1,7 @@
 //! The ACL permissions that a node's user needs. The complete rule is only built here.
 
 use super::RedisConfig;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::keys;
 use crate::node::Cause;
 

@@ -1,8 +1,8 @@
 //! How a node finds its server: at a fixed address, through sentinels, or through the members of a
 //! Cluster.
 
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::typos;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::typos;
 
 /// How the server is found from the configured endpoints.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use std::path::Path;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::{REDIS, RedisConfig, TlsFiles};
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::typos;
-use crate::backend::common::url::{self, ServerUrl};
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::typos;
+use crate::backend::settings::url::{self, ServerUrl};
 
 /// Parses a Redis URL. Errors never quote the input, because any misplaced part of it may be a
 /// password.

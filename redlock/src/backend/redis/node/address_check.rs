@@ -8,12 +8,11 @@ use std::sync::atomic::Ordering;
 use futures::future::{FutureExt as _, try_join};
 use tokio::sync::oneshot;
 
-use crate::backend::common::addresses::{self, Wording};
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::diagnosis;
-use crate::backend::common::dial::shared_name;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::connection::addresses::{self, Wording};
+use crate::backend::connection::dial::shared_name;
+use crate::backend::examine::diagnosis;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::server_reads::read_server;
@@ -21,6 +20,7 @@ use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::{Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Diagnosis, Finding};
 use crate::protocol::safety::addresses::StoreIdentity;
 

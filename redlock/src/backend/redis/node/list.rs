@@ -6,7 +6,7 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 use futures::future::{TryFutureExt as _, try_join};
 
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;

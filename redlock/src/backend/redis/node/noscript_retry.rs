@@ -10,9 +10,9 @@ use futures::future::BoxFuture;
 
 use super::callback::Origin;
 use super::request::{Attempt, NEVER};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::ConnectionState;
-use crate::backend::common::task::until;
+use crate::backend::connection::reconnect::ConnectionState;
+use crate::backend::connection::task::until;
+use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::session::state::Session;
 use crate::id::Instant;

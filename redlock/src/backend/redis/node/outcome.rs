@@ -1,7 +1,7 @@
 //! Turns the outcome of a script call into a node's reply or error.
 
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::connection::reconnect::ControlRequest;
+use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
 use crate::backend::redis::codec::reply::{ProtocolError, Returned, ScriptReply};

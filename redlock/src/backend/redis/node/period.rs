@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 
 use fred::interfaces::Resp3Frame;
 
-use crate::backend::common::fault::Fault;
-use crate::backend::common::period::parse;
+use crate::backend::fault::Fault;
+use crate::backend::record::period::parse;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;

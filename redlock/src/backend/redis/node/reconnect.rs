@@ -9,11 +9,13 @@ use std::time::Duration;
 use futures::future::{BoxFuture, Either, FutureExt as _, OptionFuture, join3, pending, select, try_join};
 
 use super::address_check::require_one_master;
-use crate::backend::common::dial::switches::{Route, Watched};
-use crate::backend::common::dial::{Dialer, gets_reaction};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
-use crate::backend::common::silence::until_silent;
+use crate::backend::connection::dial::switches::{Route, Watched};
+use crate::backend::connection::dial::{Dialer, gets_reaction};
+use crate::backend::connection::reconnect::{
+    ConnectionState, ControlRequest, confirm_unmatched, keep_connected,
+};
+use crate::backend::connection::silence::until_silent;
+use crate::backend::fault::Fault;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::backend::redis::sentinel;

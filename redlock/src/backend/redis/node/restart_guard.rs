@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
 
-use crate::backend::common::marker_change::changed;
-use crate::backend::common::marker_text;
-use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::connection::reconnect::ControlRequest;
+use crate::backend::marker::marker_change::changed;
+use crate::backend::marker::marker_text;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::scripts::Script;

@@ -23,15 +23,15 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
-use crate::backend::common::watchers::Watchers;
+use crate::backend::connection::reconnect::{ConnectionState, not_yet, pause};
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::closed_early;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection::Connection;
 use crate::backend::redis::transport::fred_client::{Client, ClientGuard};
 use crate::backend::redis::transport::login;
+use crate::backend::watchers::Watchers;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};

@@ -12,8 +12,8 @@ use futures::future::BoxFuture;
 
 use super::query_timeout;
 use super::warnings::{Risk, warn};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::{sleep, within};
+use crate::backend::connection::task::{sleep, within};
+use crate::backend::fault::Fault;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::session::script_loading;
 use crate::backend::redis::session::state::NodeState;

@@ -10,10 +10,10 @@ use futures::future::join;
 use super::agreement::WORDING;
 use super::failover_check::check_failover;
 use super::{claims, query_one};
-use crate::backend::common::addresses;
-use crate::backend::common::diagnosis;
-use crate::backend::common::endpoint::Endpoint;
+use crate::backend::connection::addresses;
+use crate::backend::examine::diagnosis;
 use crate::backend::redis::session::state::NodeState;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::{Code, Diagnosis, Finding};
 use crate::protocol::safety::addresses::StoreIdentity;
@@ -95,7 +95,7 @@ async fn identify(
 mod tests {
 
     use super::*;
-    use crate::backend::common::fixture::local;
+    use crate::backend::connection::fixture::local;
     use crate::protocol::safety::failover::claims::Role;
 
     #[test]

@@ -7,10 +7,10 @@ use futures::future::join_all;
 use tokio::sync::Notify;
 
 use super::{Naming, Replies, WaitFor, brief_timeout, claims, query_all, query_one};
-use crate::backend::common::addresses::{StrayLog, Wording};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::connection::addresses::{StrayLog, Wording};
+use crate::backend::fault::Fault;
 use crate::backend::redis::session::state::NodeState;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::Agreement;

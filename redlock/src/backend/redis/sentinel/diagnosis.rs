@@ -7,7 +7,7 @@ use futures::future::join;
 
 use super::warnings::Risk;
 use super::{acks, confirm, suspects};
-use crate::backend::common::diagnosis::on_io_thread;
+use crate::backend::examine::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Ttl;

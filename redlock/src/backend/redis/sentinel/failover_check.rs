@@ -13,10 +13,10 @@ use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
 use super::{Replies, WaitFor, count_processes, identity, query_all, succession};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::within;
+use crate::backend::connection::task::within;
+use crate::backend::fault::Fault;
 use crate::backend::redis::session::state::NodeState;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 

@@ -9,12 +9,12 @@ use fred::interfaces::Resp3Frame;
 
 use super::listing::read_info;
 use super::{Replies, WaitFor, endpoint, query_all};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::sleep;
+use crate::backend::connection::task::sleep;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::has_replicated;
 use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::settings::endpoint::Endpoint;
 use crate::id::Instant;
 use crate::node::{Code, Finding, NodeErrorKind, is_this_machine};
 use crate::protocol::safety::announced::{AddressHistory, Hearing, ReachedMaster, Recognition, Sighting};
@@ -276,7 +276,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::backend::common::fixture::START;
+    use crate::backend::connection::fixture::START;
 
     /// An address that is reserved for documentation. Nothing is sent to it.
     const REMOTE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));

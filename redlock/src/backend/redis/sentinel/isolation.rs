@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::refused_command;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::preflight;

@@ -6,12 +6,12 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::endpoint;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::server_reads::info_text;
 use crate::backend::redis::transport::connection::Connection;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::failover::{ListedReplica, MAX_REPLICAS};
 

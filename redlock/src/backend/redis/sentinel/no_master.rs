@@ -2,11 +2,11 @@
 
 use futures::future::join_all;
 
-use crate::backend::common::endpoint::{Endpoint, join};
-use crate::backend::common::fault::{Fault, permanent_kind};
+use crate::backend::fault::{Fault, permanent_kind};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::state::NodeState;
+use crate::backend::settings::endpoint::{Endpoint, join};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 

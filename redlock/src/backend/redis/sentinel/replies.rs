@@ -7,8 +7,8 @@ use super::listing::MonitoredReplica;
 use super::no_master::NoMaster;
 use super::query::SentinelReply;
 use super::roster;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
+use crate::backend::settings::endpoint::Endpoint;
 
 /// The replies of several sentinels.
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use fred::interfaces::Resp3Frame;
 
 use super::endpoint;
-use crate::backend::common::endpoint::Endpoint;
 use crate::backend::redis::codec::reply::{self, value_of};
+use crate::backend::settings::endpoint::Endpoint;
 
 /// The maximum number of unlisted addresses that one round of queries contacts.
 pub(super) const MAX_OTHERS: usize = 32;
@@ -157,7 +157,7 @@ impl Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::common::fixture::{local, socket_address};
+    use crate::backend::connection::fixture::{local, socket_address};
 
     fn peer(port: u16, is_down: bool) -> Peer {
         Peer { address: local(port), id: port.to_string(), is_down }

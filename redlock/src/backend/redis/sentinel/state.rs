@@ -12,8 +12,8 @@ use super::listing::MonitoredReplica;
 use super::releases::NewReleases;
 use super::roster::Roster;
 use super::warnings::Warnings;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::forming::Forming;
+use crate::backend::connection::forming::Forming;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::{MutexGuard, lock};
 use crate::id::Instant;
 use crate::protocol::safety::failover::ReplicaSet;
@@ -154,7 +154,7 @@ impl FailoverState {
 mod tests {
 
     use super::*;
-    use crate::backend::common::fixture::{MAX_TTL, START, local};
+    use crate::backend::connection::fixture::{MAX_TTL, START, local};
     use crate::protocol::safety::failover::{Decision, ListedReplica, Listing, PendingGrant};
 
     #[test]

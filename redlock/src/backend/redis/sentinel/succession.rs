@@ -10,10 +10,10 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::{WaitFor, query_all, query_timeout};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::sleep;
+use crate::backend::connection::task::sleep;
+use crate::backend::fault::Fault;
 use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::settings::endpoint::Endpoint;
 use crate::id::Instant;
 use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::failover::Listing;

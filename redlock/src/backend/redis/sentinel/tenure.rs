@@ -10,10 +10,10 @@ use futures::future::{join, join_all};
 
 use super::claims::query_info;
 use super::{Replies, WaitFor, brief_timeout, query_all, query_timeout, succession};
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::task::sleep;
+use crate::backend::connection::task::sleep;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::state::NodeState;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::protocol::safety::failover::succession::Tenure;
 
 /// The pause between two rounds of queries.

@@ -4,8 +4,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::backend::common::endpoint::Endpoint;
 use crate::backend::redis::session::state::NodeState;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::protocol::safety::failover::Gap;

@@ -29,7 +29,7 @@ use super::script_loading::{Bundle, ScriptSetup, has_general_receipt, load_echo}
 use super::server_reads::{SettingReplies, read_clock, read_server, read_time};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::reply::{self, ScriptReply};

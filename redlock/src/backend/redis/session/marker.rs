@@ -7,9 +7,9 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, join3};
 
 use super::roster;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::marker_change::QuarantineTimes;
-use crate::backend::common::marker_text::{self, MarkerState};
+use crate::backend::fault::Fault;
+use crate::backend::marker::marker_change::QuarantineTimes;
+use crate::backend::marker::marker_text::{self, MarkerState};
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::{Hashes, Script};

@@ -23,7 +23,7 @@ use super::aof::{IO_THREADS, judge_restart, may_reply_early, read_replay, read_s
 use super::marker::{self, Marker};
 use super::server_reads::{SettingReplies, info_text, read_clock};
 use super::state::{NodeState, Session};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::{RedisConfig, acl};

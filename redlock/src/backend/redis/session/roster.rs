@@ -7,7 +7,7 @@ use fred::types::Value;
 use futures::future::BoxFuture;
 
 use super::script_loading;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::transport::connection::Connection;

@@ -21,7 +21,7 @@ use futures::future::{BoxFuture, join, try_join_all};
 use super::marker::Marker;
 use super::state::NodeState;
 use super::{aof, preflight};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::{Hashes, Script, ScriptInputs, hash_of};
@@ -226,7 +226,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::backend::common::marker_text;
+    use crate::backend::marker::marker_text;
 
     fn bundle(version: &str, marker: Marker, protections: Protections) -> Bundle {
         let run_id = version.replace('.', "");

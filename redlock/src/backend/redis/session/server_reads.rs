@@ -6,7 +6,7 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, join, join_all};
 
 use super::state::NodeState;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;

@@ -9,10 +9,10 @@ use futures::future::BoxFuture;
 
 use super::marker::Marker;
 use super::preflight::Preview;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::Connectivity;
-use crate::backend::common::silence::Ttls;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::connection::reconnect::Connectivity;
+use crate::backend::connection::silence::Ttls;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::server::*;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::code;

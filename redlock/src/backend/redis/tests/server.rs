@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use crate::backend::common::endpoint::Endpoint;
-pub(crate) use crate::backend::common::fixture::*;
-use crate::backend::common::marker_text;
+pub(crate) use crate::backend::connection::fixture::*;
+use crate::backend::marker::marker_text;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::code;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::{RedisConfig, RedisNode};
+use crate::backend::settings::endpoint::Endpoint;
 use crate::env::{MutexGuard, lock};
 use crate::node::{AcquireRequest, ExtendRequest, Node, NodeFuture, Raise, RaiseRequest, Reply};
 

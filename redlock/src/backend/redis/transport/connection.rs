@@ -30,9 +30,9 @@ use fred::types::Value;
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, oneshot};
 
-use crate::backend::common::dial::{Dialer, Stream};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::{Control, ControlRequest};
+use crate::backend::connection::dial::{Dialer, Stream};
+use crate::backend::connection::reconnect::{Control, ControlRequest};
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::{closed_early, has_reason, refused_command};
 use crate::backend::redis::codec::operation::Operation;
 use crate::backend::redis::codec::reply::{self, ScriptReply};

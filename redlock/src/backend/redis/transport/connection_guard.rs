@@ -9,13 +9,13 @@ use futures::future::BoxFuture;
 
 use super::connection::{self, Connection, Outcome, Peer, Reader};
 use super::login;
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::Task;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::connection::task::Task;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::is_final;
 use crate::backend::redis::config::RedisConfig;
+use crate::backend::settings::endpoint::Endpoint;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 

@@ -7,10 +7,10 @@ use fred::types::Value;
 use futures::future::BoxFuture;
 
 use super::connection_guard::ConnectionGuard;
-use crate::backend::common::credentials::Credentials;
-use crate::backend::common::dial::Dialer;
-use crate::backend::common::fault::Fault;
-use crate::backend::common::task::sleep;
+use crate::backend::access::credentials::Credentials;
+use crate::backend::connection::dial::Dialer;
+use crate::backend::connection::task::sleep;
+use crate::backend::fault::Fault;
 use crate::backend::redis::config::RedisConfig;
 use crate::node::{Cause, NodeErrorKind};
 use crate::telemetry::events;

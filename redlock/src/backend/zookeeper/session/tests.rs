@@ -4,7 +4,7 @@
 use futures::FutureExt as _;
 
 use super::*;
-use crate::backend::common::fixture::{SECOND, in_time, local};
+use crate::backend::connection::fixture::{SECOND, in_time, local};
 use crate::testing::servers::ZooKeeperEnsemble;
 use crate::testing::virtual_env::VirtualEnv;
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use fred::bytes_utils::Str;
 
 use super::{Guard, Script};
-use crate::backend::common::marker_text::MarkerState;
+use crate::backend::marker::marker_text::MarkerState;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::server_info::Server;
 use crate::protections::Protections;

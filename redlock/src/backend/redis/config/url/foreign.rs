@@ -4,10 +4,10 @@
 
 use std::fmt;
 
-use crate::backend::common::config_error::StoreConfigError;
-use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::url::ServerUrl;
 use crate::backend::redis::config::RedisConfig;
+use crate::backend::settings::config_error::StoreConfigError;
+use crate::backend::settings::endpoint::Endpoint;
+use crate::backend::settings::url::ServerUrl;
 
 /// The default port of a connection string with `ssl=true`.
 const AZURE_TLS_PORT: u16 = 6380;

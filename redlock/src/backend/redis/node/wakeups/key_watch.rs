@@ -8,14 +8,14 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{Either, select};
 
 use super::{User, watch_error};
-use crate::backend::common::fault::Fault;
-use crate::backend::common::reconnect::ControlRequest;
-use crate::backend::common::watchers::Watcher;
+use crate::backend::connection::reconnect::ControlRequest;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::config::acl;
 use crate::backend::redis::transport::connection::Outcome;
 use crate::backend::redis::transport::fred_client::Client;
+use crate::backend::watchers::Watcher;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
 

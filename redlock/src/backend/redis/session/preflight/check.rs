@@ -14,7 +14,7 @@ use fred::types::Value;
 use futures::future::{BoxFuture, join_all};
 
 use super::judge::Unread;
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::verbatim;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::hash_of;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::memory::Memory;
 use super::{Readings, aof, findings};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::{IO_THREADS, REPAIR_LIMIT, dropped_commands};
 use crate::id::Readable;

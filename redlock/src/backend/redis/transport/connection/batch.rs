@@ -222,7 +222,7 @@ impl Batch {
 mod tests {
 
     use super::*;
-    use crate::backend::common::fixture::{OWNER, name};
+    use crate::backend::connection::fixture::{OWNER, name};
     use crate::backend::redis::codec::operation::{Terms, TokenSpan};
 
     fn row(ttl: u64, deadline: u64, last: u64) -> Rows {

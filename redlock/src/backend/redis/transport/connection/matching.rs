@@ -195,7 +195,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     use super::*;
-    use crate::backend::common::misorder::{Slip, faults, misorder};
+    use crate::backend::connection::misorder::{Slip, faults, misorder};
 
     fn error(text: String) -> Resp3Frame {
         Resp3Frame::SimpleError { data: text.into(), attributes: None }

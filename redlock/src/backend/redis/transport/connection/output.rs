@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::matching::{Awaited, Proof};
 use super::queue::{Route, SendQueue, Waiting};
 use super::{Flush, Request, resp};
-use crate::backend::common::dial::WriteHalf;
+use crate::backend::connection::dial::WriteHalf;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::id::Instant;
 

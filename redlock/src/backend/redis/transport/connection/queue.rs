@@ -14,7 +14,7 @@ use super::encoded::{Encoded, Form};
 use super::matching::{Awaited, Matcher, Proof, Sent};
 use super::resp::Call;
 use super::{Callback, Flush, Outcome, Request};
-use crate::backend::common::fault::Fault;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::packed::Packed;
 use crate::backend::redis::codec::reply::ScriptReply;
 use crate::backend::redis::codec::scripts::Script;

@@ -13,8 +13,8 @@ use tokio::io::AsyncReadExt as _;
 use super::matching::{Arrival, Awaited, Mismatch, Sent};
 use super::queue::Waiting;
 use super::{Connection, Flush, Outcome, resp};
-use crate::backend::common::dial::ReadHalf;
-use crate::backend::common::fault::Fault;
+use crate::backend::connection::dial::ReadHalf;
+use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::{
     cause_of, closed_early, has_reason, is_closed, is_final, not_redis, of_io, refused_command, server_error,
 };
