@@ -47,8 +47,7 @@ pub(crate) struct Args {
     /// work has stopped
     ///
     /// The holder is revoked as usual. redlock then waits until its validity must have ended, and
-    /// frees the lock. That takes the holder's maxExpiration (30 s by default), or half of its TTL if
-    /// the holder has been silent for longer than that.
+    /// frees the lock. That takes the holder's maxExpiration (30 s by default).
     #[arg(long)]
     force: bool,
     /// Revoke only the holder with this fencing token; `redlock status` shows it

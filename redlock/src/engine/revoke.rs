@@ -18,7 +18,7 @@ use crate::engine::fleet::{Driver, IndexedReply};
 use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{FencingToken, Instant, LockName, Ttl};
-use crate::node::{Effect, NodeError, OwnerId, ReleaseRequest, Released, Reply, RevokeRequest};
+use crate::node::{Effect, NodeError, ReleaseRequest, Released, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
 use crate::protocol::safety::revoke::force::Countdown;
 use crate::protocol::safety::revoke::{RevocationState, Targets};
@@ -58,7 +58,7 @@ pub(crate) enum Failure {
 /// Revokes the lock, waits until its validity has ended, and returns its former holder. Returns
 /// `None` without writing anything if nobody held it.
 pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
-    let mut revoker = Revoker::new(client)?;
+    let revoker = Revoker::new(client)?;
     let driver = &client.driver;
 
     let mut view = inspect_with_retries(driver, name, revoker.timeout).await;
@@ -68,7 +68,6 @@ pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Optio
         view = inspect_all_nodes(driver, view.name, revoker.timeout).await;
     }
 
-    let view = revoker.confirm_silence(view).await;
     let (holding, targets) = revoker.find_holders(&view)?;
     revoker.run(targets, view).await?;
     Ok(holding)
@@ -82,7 +81,7 @@ pub(crate) async fn force_revoke(
     name: LockName,
     token: Option<FencingToken>,
 ) -> Result<Option<Holding>, Failure> {
-    let mut revoker = Revoker::new(client)?;
+    let revoker = Revoker::new(client)?;
     let driver = &client.driver;
     let mut view = inspect_with_retries(driver, name, revoker.timeout).await;
 
@@ -91,7 +90,6 @@ pub(crate) async fn force_revoke(
         view = inspect_all_nodes(driver, view.name, revoker.timeout).await;
     }
 
-    let view = revoker.confirm_silence(view).await;
     let ForcedTargets { holding, mut targets, mut minorities } = revoker.find_forced_targets(&view)?;
     if let Some(token) = token {
         if let Some(holder) = holding.as_ref().filter(|holder| !holder.has_token(token)) {
@@ -128,8 +126,6 @@ struct Revoker<'a> {
     timeout: Duration,
     /// A time before the inspection that selects the targets.
     started: Instant,
-    /// The owners that have had time to renew since their keys were found to be old.
-    silent: Vec<OwnerId>,
 }
 
 impl<'a> Revoker<'a> {
@@ -140,7 +136,7 @@ impl<'a> Revoker<'a> {
         }
 
         let timeout = client.settings.node_timeout(client.settings.ttl);
-        Ok(Self { client, timeout, started: env.now(), silent: Vec::new() })
+        Ok(Self { client, timeout, started: env.now() })
     }
 
     /// The wait for an owner that has neither a quorum nor a stamp. Only an acquire round can rely on

@@ -134,7 +134,7 @@
 //! | **revoke** | | | |
 //! | A revocation writes only if it can stop every possible holder | `revoke::targets` | | `every_possible_holder_is_a_target` |
 //! | Tombstones are released only after enough nodes have had them for `maxExpiration`, without a gap | `Countdown::observe` | `revoke_wait` | `scenarios::forced_too_early` |
-//! | That wait is as long as the holder's own longest validity, unless the nodes prove its end | `force::max_validity`, `force::time_to_renew`, `LeaseMachine::stamp` | | `validity_is_known_only_from_a_stamp_or_a_marker`, `validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_long` |
+//! | That wait is as long as the holder's own longest validity, unless the nodes prove its end | `force::max_validity`, `LeaseMachine::stamp` | | `validity_is_known_only_from_a_stamp_or_a_marker`, `validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_long` |
 //! | A tombstone outlasts the key | `Revocation::missing_tombstones` | | `tombstone_outlasts_the_key_and_spares_others` |
 //!
 //! # Files outside

@@ -71,6 +71,7 @@ pub struct NodeView {
     pub(crate) status: ReplyStatus,
     /// Whether the inspection has waited for its reply.
     pub(crate) is_awaited: bool,
+    has_settable_clock: bool,
 }
 
 /// Whether somebody holds a lock: yes, no or unknown. Returned by [`LockView::occupancy`].
@@ -118,6 +119,7 @@ impl LockView {
             is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
             rejection: node.rejected().map(|rejected| rejected.rejection),
             status: node.memory_status,
+            has_settable_clock: node.has_settable_clock,
         });
         Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Failure, MAX_STALLS, Revoker};
 use crate::engine::hold::holder::{Holder, HolderInfo};
-use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes};
+use crate::engine::query::inspect::{Holding, LockView};
 use crate::id::Instant;
 use crate::node::{Description, Effect, LockMode, NodeError, OwnerId};
 use crate::protocol::safety::query::Snapshot;
@@ -41,26 +41,6 @@ pub(super) struct ForcedTargets {
 }
 
 impl Revoker<'_> {
-    /// If the validity of an owner seems to be over, gives it time to renew, and inspects the nodes again.
-    pub(super) async fn confirm_silence(&mut self, view: LockView) -> LockView {
-        let driver = &self.client.driver;
-        let snapshot = view.snapshot();
-        let read_time = driver.env.now().saturating_since(self.started);
-
-        let owners = snapshot.owners_of(|key| !key.owner.is_tombstone()).into_iter().map(|(owner, _)| owner);
-        let seems_over = |&owner: &OwnerId| {
-            force::max_validity(&snapshot, owner, read_time, driver.drift) == Some(Duration::ZERO)
-        };
-        self.silent = owners.filter(seems_over).collect();
-
-        let pauses = self.silent.iter().map(|&owner| force::time_to_renew(&snapshot, owner));
-        let Some(pause) = pauses.max() else { return view };
-        driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
-
-        self.started = driver.env.now();
-        inspect_all_nodes(driver, view.name, self.timeout).await
-    }
-
     /// The owners to revoke, and their description for the result.
     pub(super) fn find_holders(&self, view: &LockView) -> Result<(Option<Holding>, Vec<Target>), Failure> {
         // An owner is revoked even if it only might have a quorum. `view.holder()` can then be `None`,
@@ -122,9 +102,7 @@ impl Revoker<'_> {
 
         let holding = describe(view, owner, is_reader);
 
-        // No age counts unless the owner has had time to renew.
-        let read_time =
-            if self.silent.contains(&owner) { now.saturating_since(self.started) } else { Duration::MAX };
+        let read_time = now.saturating_since(self.started);
         let snapshot = view.snapshot();
         let max_validity = force::max_validity(&snapshot, owner, read_time, driver.drift);
         let least_time = snapshot.keys_of(owner).filter_map(|key| key.remaining).min().unwrap_or_default();

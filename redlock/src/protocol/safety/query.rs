@@ -57,6 +57,7 @@ pub(crate) struct NodeReply {
     /// Why the reply was rejected. A rejected reply cannot prove that a key is absent.
     pub(crate) rejection: Option<Rejection>,
     pub(crate) status: MemoryStatus,
+    pub(crate) has_settable_clock: bool,
 }
 
 impl NodeReply {

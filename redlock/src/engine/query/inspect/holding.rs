@@ -93,8 +93,8 @@ pub struct Holding {
     pub(crate) stuck: Option<LockName>,
     /// How many fencing tokens belong to the holder, up to a node's counter.
     pub(crate) tokens: u64,
-    /// The greatest counters beside the holder's keys, as many as a quorum has nodes. They differ, because
-    /// a node outside the holder's own quorum has drawn another number.
+    /// The greatest counters beside the holder's keys. They differ, because a node outside the
+    /// holder's own quorum has drawn another number.
     pub(crate) counters: Box<[u64]>,
     pub(crate) is_on_all_nodes: bool,
 }
@@ -113,7 +113,9 @@ impl Holding {
 
         // Take the n-th largest value with n = quorum: that many nodes have at least this value.
         let rank = view.quorum.size().min(votes).saturating_sub(1);
-        let counter = nth_largest(replies.iter().filter_map(|reply| reply.counter), rank);
+        let mut counters: Vec<u64> = replies.iter().filter_map(|reply| reply.counter).collect();
+        counters.sort_unstable_by_key(|&counter| Reverse(counter));
+        let counter = counters.get(rank).copied();
 
         // `Duration::MAX` stands for a key without an expiry.
         let lifetimes = replies.iter().map(|reply| reply.remaining.unwrap_or(Duration::MAX));
@@ -131,9 +133,10 @@ impl Holding {
             reason = HoldReason::Revoked { holder: former.flatten().map(Box::new) };
         }
 
-        let mut counters: Vec<u64> = replies.iter().filter_map(|reply| reply.counter).collect();
-        counters.sort_unstable_by_key(|&counter| Reverse(counter));
-        counters.truncate(view.quorum.size());
+        // A node that lags behind may show the token of an earlier holder. Keep only as many counters
+        // as must come from the holder's quorum, whichever nodes are missing.
+        let missing = view.quorum.nodes() - votes;
+        counters.truncate(view.quorum.size().saturating_sub(missing).max(1));
 
         // Without fencing, Redis and memcached store no description, and the counter is another owner's.
         let tokens = newest.map_or(u64::from(holder.is_some()), |(stamp, _)| stamp.tokens);
@@ -166,8 +169,8 @@ impl Holding {
     /// replies, `token` may come from a node that lags behind.
     pub(crate) fn identifying_token(&self) -> Option<FencingToken> {
         let greatest = self.counters.first().copied().and_then(FencingToken::new);
-        let token = if self.is_on_all_nodes { self.token } else { greatest };
-        token.filter(|&token| self.has_token(token))
+        let token = if self.is_on_all_nodes { self.token? } else { greatest? };
+        self.has_token(token).then_some(token)
     }
 
     /// Whether this is the holder's fencing token, or one that a node has drawn in its place.

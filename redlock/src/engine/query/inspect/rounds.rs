@@ -172,7 +172,8 @@ fn view(
 
         let is_awaited = position.is_some();
         let memory_status = if is_forked { MemoryStatus::Unknown } else { node.memory_status() };
-        nodes.push(NodeView { address, memory_status, answer, status, is_awaited });
+        let has_settable_clock = node.abilities().settable_clock;
+        nodes.push(NodeView { address, memory_status, answer, status, is_awaited, has_settable_clock });
     }
 
     LockView {

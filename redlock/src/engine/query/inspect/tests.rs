@@ -8,7 +8,14 @@ fn node(answer: Result<Inspection, NodeError>) -> NodeView {
         Ok(_) => ReplyStatus::Accepted(Validated::assumed(())),
         Err(_) => ReplyStatus::Missing,
     };
-    NodeView { address: "n".into(), memory_status: MemoryStatus::Unguarded, answer, status, is_awaited: true }
+    NodeView {
+        address: "n".into(),
+        memory_status: MemoryStatus::Unguarded,
+        answer,
+        status,
+        is_awaited: true,
+        has_settable_clock: true,
+    }
 }
 
 fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
@@ -173,4 +180,16 @@ fn no_command_is_advised_on_a_store_that_cannot_revoke() {
         let view = LockView { can_revoke, ..view(vec![Ok(reply.clone())]) };
         assert_eq!(view.holder().unwrap().why().unwrap().contains("--force"), can_revoke);
     }
+}
+
+#[test]
+fn counter_of_a_lagging_node_is_not_taken_for_the_holders_token() {
+    let matches = |third| {
+        let holding = view(vec![held(b"a", 1, 8), held(b"a", 1, 7), third]).holder().unwrap();
+        [7, 8].map(|token| holding.has_token(FencingToken::new(token).unwrap()))
+    };
+
+    assert_eq!(matches(silent()), [false, true]);
+    assert_eq!(matches(held(b"a", 1, 8)), [false, true]);
+    assert_eq!(matches(held(b"a", 1, 7)), [true, true]);
 }

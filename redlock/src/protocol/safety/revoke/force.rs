@@ -3,8 +3,8 @@
 //! Keys can outlast `maxExpiration`, but a validity cannot. A node grants nothing to an owner while
 //! it has that owner's tombstone. So once it has had the tombstone for `maxExpiration`, every
 //! validity that relied on this node has ended. Such a node proves as much as one without the key.
-//! The same goes for a node whose key has a [stamp](crate::protocol::safety::stamp) of that age. Wrong
-//! clocks can fake an age, so the revoker first gives the owner [time to renew](time_to_renew).
+//! The same goes for a node whose key has a [stamp](crate::protocol::safety::stamp) of that age, unless
+//! the node's clock can be set. A step of that clock would fake the age.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -67,16 +67,11 @@ pub(crate) fn max_validity(
     // The owner may have renewed between a revoker's read and its tombstone.
     let is_old =
         |key: Key| !key.owner.is_tombstone() && key.certain_age(drift) >= longest.saturating_add(read_time);
-    let old = snapshot.count(|node| node.rejection.is_none() && node.key_of(owner).is_some_and(is_old));
+    let is_trusted = |node: &NodeReply| node.rejection.is_none() && !node.has_settable_clock;
+    let old = snapshot.count(|node| is_trusted(node) && node.key_of(owner).is_some_and(is_old));
 
     let has_ended = old >= snapshot.witnesses || stamps().any(|stamp| stamp.proves_end());
     Some(if has_ended { Duration::ZERO } else { longest })
-}
-
-/// The time in which a live owner renews, even if a step of the clocks makes its first attempt fail.
-pub(crate) fn time_to_renew(snapshot: &Snapshot, owner: OwnerId) -> Duration {
-    let stamps = snapshot.keys_of(owner).filter_map(|key| key.stamp);
-    stamps.map(|stamp| stamp.ttl / 2).max().unwrap_or_default()
 }
 
 /// The wait for the end of one revoked owner's validity.

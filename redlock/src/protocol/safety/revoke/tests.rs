@@ -32,6 +32,7 @@ fn view(nodes: &str) -> Snapshot {
         is_held: !"-f?".contains(letter),
         rejection: (letter == 'f').then_some(Rejection::Forgetful),
         status: MemoryStatus::Unguarded,
+        has_settable_clock: false,
     };
     let quorum = Quorum::majority(nodes.len()).unwrap();
     Snapshot { quorum, witnesses: quorum.blocking(), nodes: nodes.chars().map(node).collect() }
@@ -493,12 +494,11 @@ fn validity_has_ended_if_a_node_of_every_quorum_has_granted_nothing_for_that_lon
 }
 
 #[test]
-fn owner_gets_half_of_its_longest_ttl_to_renew() {
-    let longer = Stamp { ttl: MAX_TTL, ..stamp(StampKind::Ttl) };
-    let mut snapshot = stamped(stamp(StampKind::Ttl), [0; 3]);
-    snapshot.nodes[1] = stamped(longer, [0; 3]).nodes.swap_remove(0);
+fn age_by_a_clock_that_can_be_set_proves_nothing() {
+    let mut snapshot = stamped(stamp(StampKind::LongStep), [600, 600, 0]);
+    snapshot.nodes[0].has_settable_clock = true;
 
-    assert_eq!(super::force::time_to_renew(&snapshot, (&A).into()), MAX_TTL / 2);
+    assert_eq!(validity_in(&snapshot, 0), Some(30));
 }
 
 #[test]

@@ -43,6 +43,7 @@ fn view(nodes: &str) -> Snapshot {
         is_held: !"-f?".contains(letter),
         rejection: (letter == 'f').then_some(Rejection::Forgetful),
         status: MemoryStatus::Unguarded,
+        has_settable_clock: false,
     };
     let quorum = Quorum::majority(nodes.len()).unwrap();
     Snapshot { quorum, witnesses: quorum.blocking(), nodes: nodes.chars().map(node).collect() }

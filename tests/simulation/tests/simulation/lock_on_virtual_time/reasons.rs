@@ -1,8 +1,12 @@
 //! The reason why a lock is taken, and the forced revocation of one checked holder.
 
+use std::sync::Arc;
+
+use redlock::node::wrapper::NodeWrapper;
+use redlock::node::{Abilities, Node};
 use redlock::testing::faulty::Fault;
 use redlock::testing::virtual_env::ClientClock;
-use redlock::{FencingToken, HoldReason, Holding, LockGuard, RevokeError};
+use redlock::{FencingToken, HoldReason, Holding, LockGuard, Locks, LocksBuilder, RevokeError};
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
 
@@ -17,6 +21,28 @@ fn die(world: &World, holder: &Client) -> LockGuard {
     world.sim.advance(10 * MS);
     holder.meets(&Fault::refuse());
     guard
+}
+
+/// A store whose clock cannot be set, such as etcd.
+#[derive(Debug)]
+struct Monotonic(Arc<dyn Node>);
+
+impl NodeWrapper for Monotonic {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.0
+    }
+
+    fn abilities(&self) -> Abilities {
+        let mut abilities = self.0.abilities();
+        abilities.settable_clock = false;
+        abilities
+    }
+}
+
+fn client_of_monotonic_nodes(world: &World) -> Locks {
+    let nodes = world.equal_links(0).into_iter().map(|link| Arc::new(Monotonic(link)) as Arc<dyn Node>);
+    let builder = nodes.fold(Locks::builder().env(world.sim.env()), LocksBuilder::node);
+    world.sim.block_on(builder.build()).unwrap()
 }
 
 #[test]
@@ -68,16 +94,14 @@ fn waiter_is_told_of_an_abandoned_step_at_once() {
 fn revoked_lock_keeps_its_dead_holder_and_is_forced_at_once() {
     let world = World::new(3);
     let [holder, operator] = [(); 2].map(|()| world.client());
+    let revoker = client_of_monotonic_nodes(&world);
     let guard = die(&world, &holder);
     world.sim.advance(60 * SECOND);
     let dead = look(&world, &operator);
     assert!(matches!(dead.reason, HoldReason::TakeoverDelay { .. }), "{dead:?}");
 
     for _ in 0..2 {
-        assert!(matches!(
-            world.within(6 * SECOND, operator.locks.revoke("a")),
-            Err(RevokeError::TooLong { .. })
-        ));
+        assert!(matches!(world.within(SECOND, revoker.revoke("a")), Err(RevokeError::TooLong { .. })));
         let reason = look(&world, &operator).reason;
         assert!(
             matches!(&reason, HoldReason::Revoked { holder, .. } if holder.as_deref() == dead.holder.as_ref()),
@@ -85,34 +109,33 @@ fn revoked_lock_keeps_its_dead_holder_and_is_forced_at_once() {
         );
     }
 
-    world.within(SECOND, operator.locks.force_revoke_token("a", guard.fencing_token().unwrap())).unwrap();
+    world.within(SECOND, revoker.force_revoke_token("a", guard.fencing_token().unwrap())).unwrap();
     assert_eq!(world.holders("a"), 0);
 }
 
 #[test]
-fn dead_holder_is_forced_after_half_of_its_ttl() {
+fn dead_holder_is_forced_at_once_if_the_clocks_cannot_be_set() {
     let world = World::new(3);
-    let [holder, operator] = [(); 2].map(|()| world.client());
-    let _guard = die(&world, &holder);
+    let operator = client_of_monotonic_nodes(&world);
+    let _guard = die(&world, &world.client());
     world.sim.advance(35 * SECOND);
 
-    world.within(6 * SECOND, operator.locks.force_revoke("a")).unwrap();
+    world.within(SECOND, operator.force_revoke("a")).unwrap();
     assert_eq!(world.holders("a"), 0);
 }
 
 #[test]
-fn wrong_clocks_free_no_lock_that_a_live_holder_relies_on() {
+fn wrong_clocks_free_no_lock_that_a_holder_relies_on() {
     let world = World::new(3);
-    let holder = world.client();
-    let guard = world.within(SECOND, holder.locks.lock("a").takeover_delay(HOUR).acquire()).unwrap();
+    let guard = die(&world, &world.client());
     world.nodes.iter().for_each(|node| node.step_clock(60_000_000));
 
     let ahead = world.sim.client(ClientClock { rate_ppm: 0, offset: HOUR });
     let operator = world.sim.block_on(world.near().env(ahead).build()).unwrap();
-    assert!(guard.is_valid());
+    let valid_until = guard.valid_until();
 
     world.within(HOUR, operator.force_revoke("a")).unwrap();
-    assert!(!guard.is_valid());
+    assert!(world.sim.now() >= valid_until);
 }
 
 #[test]
