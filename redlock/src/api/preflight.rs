@@ -50,5 +50,5 @@
 //! they would ignore the vote while another node is down. `strict` rejects a clock only if it
 //! differs from the median by more than the whole allowance.
 
-pub use crate::engine::fleet::voting::preflight::{Report, RestartCost, RestartEffect};
+pub use crate::explain::preflight::{Report, RestartCost, RestartEffect};
 pub use crate::node::{Finding, Severity};

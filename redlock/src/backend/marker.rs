@@ -1,6 +1,5 @@
 //! How a store shows that it still has its data: by a marker, or else by its own identity.
 
-pub(crate) mod marker_change;
 pub(crate) mod marker_text;
 pub(crate) mod quarantine;
 

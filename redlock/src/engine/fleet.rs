@@ -5,7 +5,7 @@
 //! - [`monitor`] writes markers and [`roster`]s. It begins and ends quarantines, and watches the
 //!   clocks.
 //! - [`start`] and [`connecting`] wait for nodes. [`requests`] contacts them outside of rounds.
-//! - [`report`], [`readiness`], [`round_log`] and [`status_log`] explain why nodes do not grant.
+//! - [`report`], [`readiness`] and [`round_log`] record why nodes do not grant.
 //!
 //! This layer may use `dispatch`. It does not know about individual leases or callers: it can only
 //! renew or end all leases.
@@ -20,7 +20,6 @@ mod requests;
 pub(super) mod roster;
 pub(crate) mod round_log;
 pub(crate) mod start;
-pub(crate) mod status_log;
 pub(crate) mod voting;
 
 pub(crate) use driver::{Driver, IndexedReply, LongDelay, vote_of};

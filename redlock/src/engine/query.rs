@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::engine::fleet::Driver;
-use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode};
 use crate::engine::hold::local_queue::LockKey;
 use crate::engine::period::{self, Period, PeriodError};
 use crate::id::LockName;
@@ -37,7 +37,7 @@ pub(crate) struct Queries {
     lists: Arc<Shared<(), Result<Vec<LockView>, ListError>>>,
     periods: Arc<Shared<(), Result<Vec<Period>, PeriodError>>>,
     markers: Arc<Shared<(), Result<(), Vec<NodeError>>>>,
-    preflights: Arc<Shared<(), Report>>,
+    examinations: Arc<Shared<(), Arc<[ExaminedNode]>>>,
 }
 
 /// A view of each slot of a lock.
@@ -65,7 +65,7 @@ impl Queries {
             markers: Shared::new(driver, MAX_DIRECT_RUNS),
             // Always run in the background, because a caller that polled the replies late would
             // make the nodes' clocks look wrong.
-            preflights: Shared::new(driver, 0),
+            examinations: Shared::new(driver, 0),
         }
     }
 
@@ -132,10 +132,10 @@ impl Queries {
 
     /// Runs the preflight checks on all nodes. All callers must pass the same `criteria`, because
     /// they can get the result of each other's run.
-    pub(crate) fn preflight(&self, criteria: Criteria) -> BoxFuture<'_, Report> {
+    pub(crate) fn examine(&self, criteria: Criteria) -> BoxFuture<'_, Arc<[ExaminedNode]>> {
         Box::pin(async move {
-            self.preflights
-                .run((), move |driver| async move { preflight::run_on_driver(&driver, criteria).await.0 })
+            self.examinations
+                .run((), move |driver| async move { driver.recheck_all(criteria).await.into() })
                 .await
         })
     }

@@ -4,6 +4,7 @@
 //! others out until the key would have expired. A *forced* revocation releases it earlier, once the
 //! owner's validity has ended.
 
+mod log;
 mod targets;
 
 use std::ops::Range;
@@ -13,16 +14,14 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 
 use crate::engine::core::ClientState;
-use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
-use crate::engine::fleet::{Driver, IndexedReply};
 use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{FencingToken, Instant, LockName, Ttl};
-use crate::node::{Effect, NodeError, ReleaseRequest, Released, Reply, RevokeRequest};
+use crate::node::{Effect, NodeError, ReleaseRequest, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
 use crate::protocol::safety::revoke::force::Countdown;
 use crate::protocol::safety::revoke::{RevocationState, Targets};
-use crate::telemetry::log::Route;
+use log::{log_release, log_round};
 use targets::{ForcedTargets, Target, select_targets};
 
 /// A revocation gives up after this many inspections without progress.
@@ -347,9 +346,7 @@ impl<'a> Revoker<'a> {
         request.mode = target.mode;
 
         let started = driver.env.now();
-        let calls =
-            nodes.into_iter().map(|node| (node, Arc::clone(&driver.nodes()[node]).release(request.clone())));
-        let replies = driver.request_until(calls, self.timeout, |_| false).await;
+        let replies = driver.release(nodes, &request, self.timeout).await;
         log_release(driver, name, started, &replies);
 
         replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
@@ -387,36 +384,4 @@ impl<'a> Revoker<'a> {
         }
         failures
     }
-}
-
-fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[IndexedReply<Reply>]) {
-    // No request was sent, because no node lacks the tombstone.
-    if replies.is_empty() {
-        return;
-    }
-
-    let is_done = replies.iter().all(|(_, reply)| matches!(reply, Ok(Reply::Granted(_))));
-    let verdict = if is_done { "done" } else { "incomplete" };
-
-    let round =
-        RoundSummary { lock: Some(name), operation: "revoke", verdict, started, route: Route::InPlace };
-    driver.log_round(round, &|node| {
-        let outcome = describe_reply(replies, node, |reply| match reply {
-            Reply::Granted(_) => "revoked".to_owned(),
-            Reply::Refused(refusal) => refusal.reason.to_string(),
-        });
-        outcome.unwrap_or_else(|| NOT_SENT.to_owned())
-    });
-}
-
-fn log_release(driver: &Driver, name: &LockName, started: Instant, replies: &[IndexedReply<Released>]) {
-    let is_done = replies.iter().all(|(_, reply)| reply.is_ok());
-    let verdict = if is_done { "done" } else { "incomplete" };
-
-    let round =
-        RoundSummary { lock: Some(name), operation: "clean up", verdict, started, route: Route::InPlace };
-    driver.log_round(round, &|node| {
-        let describe = |reply: &Released| if reply.was_held { "released" } else { "no tombstone" }.to_owned();
-        describe_reply(replies, node, describe).unwrap_or_else(|| NOT_SENT.to_owned())
-    });
 }

@@ -2,6 +2,8 @@
 //!
 //! No timer runs here. A check starts when a vote suggests a stray key, and a later vote continues it.
 
+mod search;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,8 +17,9 @@ use crate::id::{Instant, LockName};
 use crate::node::{LockMode, ReleaseRequest};
 use crate::protocol::safety::long_keys::time_without_spare;
 use crate::protocol::safety::query::{Content, Snapshot};
-use crate::protocol::safety::strays::{StrayRules, Suspect, Suspects, is_outvoted, long_owners};
+use crate::protocol::safety::strays::{StrayRules, Suspect, Suspects};
 use crate::telemetry::events;
+pub(crate) use search::find;
 
 /// The shortest time between two checks of one name.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -157,8 +160,7 @@ async fn remove(driver: &Driver, name: &LockName, stray: &Suspect, seen: &Snapsh
     request.mode = if stray.is_reader { LockMode::Shared } else { LockMode::Exclusive };
 
     let nodes = (0..seen.nodes.len()).filter(|&node| seen.nodes[node].key_of(stray.owner).is_some());
-    let calls = nodes.map(|node| (node, Arc::clone(&driver.nodes()[node]).release(request.clone())));
-    for (node, reply) in driver.request_until(calls, driver.node_timeout, |_| false).await {
+    for (node, reply) in driver.release(nodes.collect(), &request, driver.node_timeout).await {
         if reply.is_ok_and(|released| released.was_held) {
             events::stray_key_removed(name, driver.nodes()[node].address());
         }
@@ -195,41 +197,4 @@ pub(crate) async fn lock_without_spare(
     driver.env.sleep_until(driver.env.now().saturating_add(ROUND_TIME)).await;
     keys.read_again().await;
     Ok(keys.longest(rule))
-}
-
-/// The locks that seem to have a stray key, each with the address of such a node. Changes nothing.
-pub(crate) async fn find(driver: &Driver, max_ttl: Duration) -> Result<Vec<(LockName, Arc<str>)>, ListError> {
-    let quorum = driver.quorum;
-
-    // With one or two nodes, any key blocks a quorum.
-    if quorum.blocked_by(1) {
-        return Ok(Vec::new());
-    }
-
-    let is_on_minority = |owner, contents: &[Content]| {
-        let nodes = contents.iter().filter(|node| node.keys().iter().any(|key| key.owner == owner)).count();
-        (nodes > 0 && !quorum.blocked_by(nodes)).then_some(Duration::ZERO)
-    };
-    let mut keys = find_long_keys(driver, max_ttl).await?;
-    if keys.retain(is_on_minority).is_empty() {
-        return Ok(Vec::new());
-    }
-
-    // Only a key that stays is no part of a round.
-    driver.env.sleep_until(driver.env.now().saturating_add(ROUND_TIME)).await;
-    keys.read_again().await;
-
-    let mut found = Vec::new();
-    for name in keys.retain(is_on_minority) {
-        let snapshot = snapshot_of(driver, &name).await;
-        let mut strays = long_owners(&snapshot, max_ttl);
-        strays.retain(|&(owner, _)| is_outvoted(&snapshot, owner));
-
-        for (node, reply) in driver.nodes().iter().zip(&snapshot.nodes) {
-            if strays.iter().any(|&(owner, _)| reply.key_of(owner).is_some()) {
-                found.push((name.clone(), node.address().into()));
-            }
-        }
-    }
-    Ok(found)
 }

@@ -1,6 +1,7 @@
 //! The marker that a node keeps to show that it has forgotten nothing.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::micros;
@@ -112,6 +113,23 @@ pub struct Marker {
 }
 
 impl Marker {
+    /// The stored end of a quarantine whose floor is provisional. A real one never ends at 0.
+    pub(crate) const PROVISIONAL: u64 = 0;
+
+    /// A marker from the fields that a store keeps. They imply the others.
+    pub(crate) fn from_stored(
+        incarnation: Incarnation,
+        node_set: NodeSetConfig,
+        quarantine: Range<u64>,
+        floor: Option<u64>,
+    ) -> Self {
+        Self {
+            provisional: floor.is_some() && quarantine.end == Self::PROVISIONAL,
+            skipped_quarantine: quarantine.start == quarantine.end,
+            ..Self::new(incarnation, node_set, quarantine.end, floor)
+        }
+    }
+
     /// Creates a marker from its fields.
     pub fn new(incarnation: Incarnation, node_set: NodeSetConfig, until: u64, floor: Option<u64>) -> Self {
         Self { incarnation, node_set, until, floor, provisional: false, skipped_quarantine: false }

@@ -124,6 +124,14 @@ impl Examination {
         Self { findings, ..Self::default() }
     }
 
+    /// Replaces the general advice with the store's own, if it has any for this finding.
+    pub(crate) fn with_own_advice(&self, finding: Finding) -> Finding {
+        match self.advise.and_then(|advise| advise(&finding)) {
+            Some(advice) => finding.with_advice(advice),
+            None => finding,
+        }
+    }
+
     /// Records the failed members of a node of several servers. Fails if none was examined, or if
     /// an error is lasting.
     #[cfg_attr(not(any(feature = "redis", feature = "memcached")), allow(dead_code))]

@@ -61,6 +61,8 @@ pub struct Finding {
     pub(crate) detail: Detail,
     /// Whether a client starts without mentioning this warning, even in strict mode.
     pub(crate) is_tolerated: bool,
+    /// Whether the assessment has refused the node for this reason.
+    pub(crate) costs_the_vote: bool,
 }
 
 /// The facts of a finding that a decision depends on, beyond its code and severity.
@@ -122,7 +124,16 @@ impl Finding {
     /// The body of [`new`](Self::new), which is compiled only once.
     fn escaped(code: &'static str, severity: Severity, text: &str) -> Self {
         let text = Readable(text).to_string();
-        Self { node: None, code, severity, text, advice: None, detail: Detail::None, is_tolerated: false }
+        Self {
+            node: None,
+            code,
+            severity,
+            text,
+            advice: None,
+            detail: Detail::None,
+            is_tolerated: false,
+            costs_the_vote: false,
+        }
     }
 
     /// Sets the advice.
@@ -186,6 +197,10 @@ impl Finding {
 
     pub(crate) fn with_detail(self, detail: Detail) -> Self {
         Self { detail, ..self }
+    }
+
+    pub(crate) fn costing_the_vote(self) -> Self {
+        Self { costs_the_vote: true, ..self }
     }
 
     /// Marks the finding as the reason why its node cannot grant locks.

@@ -67,6 +67,12 @@
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a `maxExpiration` read from the nodes for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | Nodes without markers grant no new lock if a marker has a longer `maxExpiration`, and none has agreed with the client | `Verdicts::short_quarantine` | | `late_marker_shows_that_the_other_quarantines_are_short` |
+//! | **marker_change** | | | |
+//! | No request ends a quarantine before its time, except that of `init`. None lowers a floor | `marker_change::changed` | | `provisional_admission_waits_beyond_the_quarantine`, `every_change_keeps_the_incarnation_and_the_greater_floor` |
+//! | **assess, process** | | | |
+//! | A server votes only after an examination that has found no hazard | `assess::assess` | | `only_an_examined_server_without_a_hazard_votes` |
+//! | That examination covers only its own process, because a restart can change any setting | `process::is_checked` | | `checks_cover_only_their_processes` |
+//! | No client starts with an address that leads to other servers than intended | `assess::may_start_without_unfit` | | `client_starts_without_a_minority_that_is_no_worse_than_down` |
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | A Redis master or memcached has no vote if its host name also leads to another one when the client first connects | `Others::rival` | | `one_other_server_behind_a_name_is_a_rival` |
@@ -165,7 +171,7 @@
 //! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs`, `engine/revoke/targets.rs` | Replies become a `Snapshot` | | |
 //! | `engine/strays.rs`, `engine/hold/holder.rs` | Only the keys of a stray owner are released, and a stamp is read as it was written | | `stored_form_of_a_stamp_is_stable` |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
-//! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/eviction.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
+//! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/examine.rs`, `engine/fleet/voting/rechecks.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!
@@ -179,7 +185,7 @@
 //! | `backend/redis/node/reconnect.rs`, `backend/redis/session/state.rs`, `backend/redis/session/server_reads.rs`, `backend/redis/session/handshake.rs`, `backend/redis/codec/server_info.rs`, `backend/redis/session/script_loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again after its last reading | | |
 //! | `backend/redis/codec/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
 //! | `backend/redis/codec/keys.rs`, `backend/record/main_key.rs`, `backend/redis/node/request.rs`, `backend/redis/codec/operation.rs`, `backend/redis/codec/script_call.rs`, `backend/redis/codec/packed.rs` | A name has one key, and a TTL is never rounded down | | |
-//! | `backend/marker/marker_text.rs`, `backend/marker/marker_change.rs`, `backend/redis/session/roster.rs`, `backend/redis/codec/scripts/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
+//! | `backend/marker/marker_text.rs`, `backend/redis/session/roster.rs`, `backend/redis/codec/scripts/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
 //! | `backend/redis/session/preflight.rs`, `backend/redis/session/preflight/judge.rs` | The preflight checks find eviction | | |
 //! | `backend/redis/codec/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` | `scenarios::delayed_request`, `scenarios::late_release`, `scenarios::deleted_and_taken`, `scenarios::shortened`, `scenarios::revoked_too_late` |
 //! | `backend/redis/codec/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` | `scenarios::twice`, `scenarios::wrong_hint` |
@@ -222,6 +228,7 @@ pub(crate) mod addresses;
 #[cfg(feature = "redis")]
 pub(crate) mod announced;
 pub(crate) mod aof;
+pub(crate) mod assess;
 #[cfg(feature = "memcached")]
 pub(crate) mod balancer;
 pub(crate) mod clocks;
@@ -232,6 +239,11 @@ pub(crate) mod failover;
 pub(crate) mod fleet;
 pub(crate) mod lease;
 pub(crate) mod long_keys;
+#[cfg_attr(
+    not(any(feature = "redis", feature = "memcached", feature = "memory")),
+    allow(dead_code, reason = "the other stores keep no marker")
+)]
+pub(crate) mod marker_change;
 pub(crate) mod membership;
 pub(crate) mod period;
 pub(crate) mod process;

@@ -12,14 +12,17 @@ use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::engine::fleet::LongDelay;
 use crate::engine::fleet::monitor::NodeMonitor;
-use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode, examine, only_costs_a_vote};
 use crate::engine::fleet::voting::restart_guard::RestartGuardState;
-use crate::engine::fleet::voting::vetting;
-use crate::engine::fleet::{Driver, Probed, start, status_log};
+use crate::engine::fleet::voting::{rechecks, vetting};
+use crate::engine::fleet::{Driver, Probed, start};
 use crate::engine::settings::Settings;
 use crate::env::{Env, Supervisor};
+use crate::explain::node_status::StatusLog;
+use crate::explain::preflight::{self, Report};
 use crate::id::Ttl;
 use crate::node::{Identity, Node, NodeError};
+use crate::protocol::safety::assess::{Facts, Fitness, Hazard, may_start_without_unfit};
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, log};
@@ -94,13 +97,14 @@ impl LocksBuilder {
         let is_checking = !settings.is_read_only || driver.checks.has_refused();
         let runs_preflight = self.protections.preflight() && is_checking;
         let criteria = runs_preflight.then(|| Criteria::new(driver.quorum, &settings));
-        vetting::start(&driver, criteria, self.strict);
+        let checks = criteria.map(|criteria| preflight::for_vetting(criteria, self.strict));
+        vetting::start(&driver, checks.as_ref());
 
         if let Some(criteria) = criteria
             && !settings.is_read_only
             && driver.nodes().iter().any(|node| node.abilities().needs_regular_checks)
         {
-            status_log::start(&driver, criteria);
+            rechecks::start(&driver, criteria, Box::new(StatusLog::new(&driver, criteria)));
         }
 
         Locks::start(driver, settings)
@@ -174,8 +178,8 @@ impl LocksBuilder {
                 monitor.adopt_probes(&replies, &statuses, sent);
             }
 
-            let report = if self.protections.preflight() {
-                let needs_every_node = self.strict || is_founding || matches!(wanted, WaitFor::All);
+            let checked = if self.protections.preflight() {
+                let needs_every_node = is_founding || matches!(wanted, WaitFor::All);
                 Some(self.pass_preflight(&driver, replies, &settings, needs_every_node).await?)
             } else {
                 None
@@ -194,9 +198,15 @@ impl LocksBuilder {
             // A server may vote only after it has passed its checks. Servers that have not replied
             // yet are checked in the background.
             for (node, server) in servers.into_iter().enumerate() {
-                if let Some(server) = server {
-                    vetting::conclude(&driver, node, server, report.as_ref(), self.strict);
-                }
+                let Some(server) = server else { continue };
+                let Some((examined, report)) = &checked else {
+                    vetting::pass_if_distinct(&driver, node, server);
+                    continue;
+                };
+
+                // A strict client has got this far only if it has no objections.
+                let objection = report.objection(&examined[node].address, false);
+                vetting::conclude(&driver, node, server, &examined[node], objection);
             }
 
             Ok((driver, settings))
@@ -211,37 +221,34 @@ impl LocksBuilder {
         replies: Vec<Result<Identity, NodeError>>,
         settings: &Settings,
         needs_every_node: bool,
-    ) -> Result<Report, BuildError> {
-        let nodes = driver.nodes();
-        let failed: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
-
+    ) -> Result<(Vec<ExaminedNode>, Report), BuildError> {
+        let is_probed: Vec<_> = replies.iter().map(Result::is_ok).collect();
         let criteria = Criteria::new(driver.quorum, settings);
-        let checks = preflight::run_on_probed(&driver.env, nodes, replies, criteria);
-        let mut report = Box::pin(checks).await;
+        let examined = examine(&*driver.env, driver.nodes(), replies, criteria).await;
 
+        let mut report = preflight::report(&examined, criteria);
         let mut findings = report.refused(self.strict);
-        if !self.strict {
-            // Ignore findings about nodes whose probe failed. Those nodes cannot vote until they
-            // pass these checks later.
-            for node in failed {
-                findings.retain(|finding| finding.node.as_deref() != Some(nodes[node].address()));
-            }
+        if self.strict && !findings.is_empty() {
+            return Err(BuildError::Preflight { findings });
         }
 
-        let is_tolerated = !needs_every_node && report.allows_start_despite(&findings);
-        if !findings.is_empty() && !is_tolerated {
+        if !may_start(&examined, &is_probed, criteria, needs_every_node) {
+            // A failed probe is not the reason, so leave it out.
+            for (node, _) in examined.iter().zip(is_probed).filter(|(_, is_probed)| !is_probed) {
+                findings.retain(|finding| finding.node.as_ref() != Some(&node.address));
+            }
             return Err(BuildError::Preflight { findings });
         }
 
         // Once an evicting server is corrected, its votes must wait for the locks that it has lost.
-        driver.note_eviction_unvetted(&report, criteria);
+        driver.note_eviction_unvetted(&examined, criteria);
 
         if !settings.is_read_only {
             self.add_plain_text_warnings(&mut report);
             report.log_warnings();
         }
 
-        Ok(report)
+        Ok((examined, report))
     }
 
     /// As [`build`](LocksBuilder::build), for code without an async runtime. It blocks its thread,
@@ -291,7 +298,7 @@ impl LocksBuilder {
         // vote, and the other nodes still form a quorum.
         let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
         let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
-        let is_tolerated = if is_founding { start::refuses_access } else { start::only_costs_a_vote };
+        let is_tolerated = if is_founding { start::refuses_access } else { only_costs_a_vote };
         let are_tolerated = are_outvoted && lasting.iter().all(is_tolerated);
         if !lasting.is_empty() && !are_tolerated {
             return Err(BuildError::Misconfigured { nodes: lasting });
@@ -306,6 +313,29 @@ impl LocksBuilder {
 
         Ok(())
     }
+}
+
+/// Whether a client may start with these nodes. A node whose probe has failed only counts as a lost
+/// vote here, because `validate_probes` has judged its error.
+fn may_start(
+    examined: &[ExaminedNode],
+    is_probed: &[bool],
+    criteria: Criteria,
+    needs_every_node: bool,
+) -> bool {
+    let mut facts = Vec::new();
+    let mut has_unfit = false;
+    for (node, &is_probed) in examined.iter().zip(is_probed) {
+        let is_unfit = matches!(node.fitness, Fitness::Unfit(_));
+        has_unfit |= is_unfit && is_probed;
+        facts.push(if is_unfit && !is_probed {
+            Facts::Replied(vec![Hazard::Unusable])
+        } else {
+            node.facts()
+        });
+    }
+
+    !has_unfit || (!needs_every_node && may_start_without_unfit(&facts, criteria.rules()))
 }
 
 /// The identity and incarnation of each server, or `None` if its probe has failed.

@@ -8,7 +8,7 @@ use super::LocksBuilder;
 use crate::api::error::{OutdatedNodeSet, describe_long_delay};
 use crate::backend::settings::config_error::StoreConfigError;
 use crate::engine::fleet::start;
-use crate::engine::fleet::voting::preflight;
+use crate::explain::preflight;
 use crate::id::{InvalidTtl, LockName, debug_as_message};
 use crate::node::{Cause, Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};

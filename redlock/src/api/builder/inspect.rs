@@ -12,12 +12,13 @@ use super::startup::Started;
 use super::{BuildError, LocksBuilder, Source, WaitFor};
 use crate::api::inspector::Inspector;
 use crate::engine::fleet::Driver;
-use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
+use crate::engine::fleet::voting::examine::{Criteria, examine, probe};
 use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::query::inspect::{self, FleetView, LockView, NodeState};
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
+use crate::explain::preflight::{self, Depth, Report};
 use crate::id::LockName;
 use crate::node::{Finding, Identity, Node, NodeError};
 use crate::protocol::Quorum;
@@ -120,10 +121,11 @@ impl LocksBuilder {
         let env = self.environment()?;
         let criteria = Criteria::new(quorum, &settings);
 
-        let identities = preflight::probe(&env, nodes, criteria).await;
+        let identities = probe(&*env, nodes, criteria).await;
         let nodes = &ExaminedOnce::wrap_all(nodes, &identities);
         let restart_guard = self.restart_guard_state(quorum, &settings, &env, nodes, &identities);
-        let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
+        let examined = examine(&*env, nodes, identities, criteria).await;
+        let mut report = preflight::for_operator(examined, criteria, Depth::Diagnosis).await;
         self.add_plain_text_warnings(&mut report);
 
         // Add the restart guard's own reasons why a node cannot vote.
@@ -132,10 +134,10 @@ impl LocksBuilder {
                 let node = Arc::clone(&error.node);
                 report.add(Finding::unusable(error).about(node));
             }
-            for finding in restart_guard.roster_findings(nodes) {
+            for finding in preflight::roster_findings(&restart_guard, nodes) {
                 report.add(finding);
             }
-            report = report.hindered_by(restart_guard.assess(&*env, nodes).await);
+            report = report.hindered_by(restart_guard.predict(&*env, nodes).await);
         }
 
         Ok(self.with_start_error(report, &env, nodes).await)
@@ -162,12 +164,11 @@ impl LocksBuilder {
         let driver = self.driver(env, nodes, quorum, &settings, restart_guard);
 
         // Examine the nodes first, while the readings that they took on connecting are fresh.
-        let examined = ExaminedOnce::wrap_all(driver.nodes(), &identities);
+        let cached = ExaminedOnce::wrap_all(driver.nodes(), &identities);
         let criteria = Criteria::new(quorum, &settings);
-        let mut report =
-            preflight::run_for_client(&driver.env, &examined, identities.clone(), criteria, Depth::Readiness)
-                .await;
-        driver.note_eviction_unvetted(&report, criteria);
+        let examined = examine(&*driver.env, &cached, identities.clone(), criteria).await;
+        driver.note_eviction_unvetted(&examined, criteria);
+        let mut report = preflight::for_operator(examined, criteria, Depth::Readiness).await;
 
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let (locks, periods) =
@@ -175,9 +176,9 @@ impl LocksBuilder {
                 .await;
 
         if let Some(restart_guard) = &driver.restart_guard {
-            report = report.hindered_by(restart_guard.assess(&*driver.env, driver.nodes()).await);
+            report = report.hindered_by(restart_guard.predict(&*driver.env, driver.nodes()).await);
         }
-        let readiness = self.with_start_error(report, &driver.env, &examined).await.readiness();
+        let readiness = self.with_start_error(report, &driver.env, &cached).await.readiness();
 
         let mut nodes = Vec::new();
         for (node, identity) in driver.nodes().iter().zip(identities) {

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use crate::id::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::Grant;
+use crate::protocol::safety::marker_change::StoredMarker;
 
 /// A marker, and the state of the server when it was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +37,12 @@ pub(crate) struct Text {
     /// when the server takes over another server's data. In memcached it is the server's count of
     /// flushes.
     pub(crate) history: String,
+}
+
+impl Text {
+    pub(crate) fn stored(&self) -> StoredMarker {
+        StoredMarker { marker: self.marker, born: self.born }
+    }
 }
 
 /// A server's marker as it was last read. `S` is the form in which the server stores it.
@@ -91,9 +98,6 @@ impl<S> MarkerState<S> {
         grant.in_memory(incarnation).under(self.marker().map(|marker| marker.node_set))
     }
 }
-
-/// The quarantine end time that marks a floor as provisional. A real quarantine never ends at 0.
-pub(crate) const PROVISIONAL: u64 = 0;
 
 /// The maximum length of a marker. Each field is at most a number or a server id.
 const MAX_MARKER_BYTES: usize = 400;
@@ -175,11 +179,8 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
     let incarnation = Incarnation::new(parse_id(incarnation)?);
     let floor = if *floor == "-" { None } else { Some(floor.parse().ok()?) };
     let until = until.parse().ok()?;
-    let mut marker = Marker::new(incarnation, config, until, floor);
-    marker.provisional = floor.is_some() && until == PROVISIONAL;
-
     let born = born.parse().ok()?;
-    marker.skipped_quarantine = born == until;
+    let marker = Marker::from_stored(incarnation, config, born..until, floor);
 
     let durable = match *durable {
         "a" => true,

@@ -8,10 +8,10 @@ use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
 use crate::backend::connection::reconnect::ControlRequest;
-use crate::backend::marker::marker_change::{NewMarker, QuarantineTimes, changed};
 use crate::backend::marker::marker_text;
 use crate::id::micros;
 use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
+use crate::protocol::safety::marker_change::{NewMarker, QuarantineTimes, changed};
 
 impl Shard {
     /// Reads the server's current identity.
@@ -93,7 +93,9 @@ impl Shard {
         } else {
             Duration::from_secs(self.clock().min_seconds().saturating_sub(session.process.started))
         };
-        let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
+        let Some(new) = changed(request, text.map(marker_text::Text::stored), past) else {
+            return Ok(session.marker.status());
+        };
 
         // The write needs the server's time, and the marker's CAS value.
         let mut pipeline = Pipeline::default().stats().get(keys::MARKER);

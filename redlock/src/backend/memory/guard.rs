@@ -8,9 +8,8 @@ use crate::backend::record::rules::Decision;
 use crate::env::lock;
 use crate::id::{Instant, NodeSetConfig, micros};
 use crate::node::fence::MAX_LEAD_MICROS;
-use crate::node::{
-    Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Refusal, RefusalReason, Reply,
-};
+use crate::node::{Grant, Incarnation, MarkRequest, Marker, MemoryStatus, Refusal, RefusalReason, Reply};
+use crate::protocol::safety::marker_change::{QuarantineTimes, StoredMarker, changed};
 
 /// The process, the marker and the clock of the server that the table simulates.
 #[derive(Debug, Clone, Copy)]
@@ -18,6 +17,8 @@ pub(super) struct ServerState {
     /// When the process started, by its own clock.
     started: Instant,
     marker: Option<Marker>,
+    /// When the quarantine of that marker began, in microseconds.
+    born: u64,
     /// The configuration from the previous marker, if a restart has invalidated it.
     earlier: Option<NodeSetConfig>,
     /// How far the node's clock was set ahead of its environment's, in microseconds.
@@ -30,7 +31,7 @@ impl ServerState {
     pub(super) fn new(started: Instant) -> Self {
         static PROCESSES: AtomicU64 = AtomicU64::new(0);
         let process = PROCESSES.fetch_add(1, Ordering::Relaxed);
-        Self { started, marker: None, earlier: None, ahead: 0, process }
+        Self { started, marker: None, born: 0, earlier: None, ahead: 0, process }
     }
 
     #[cfg(feature = "testing")]
@@ -56,6 +57,22 @@ impl ServerState {
 
     pub(super) fn status(&self) -> MemoryStatus {
         self.marker.map_or(MemoryStatus::Unmarked(self.earlier), MemoryStatus::Marked)
+    }
+
+    /// Changes the marker as a real server does at the time `now`.
+    fn mark(&mut self, request: &MarkRequest, now: u64, past: Duration) {
+        let stored = self.marker.map(|marker| StoredMarker { marker, born: self.born });
+        let Some(new) = changed(request, stored, past) else { return };
+        if new.not_before.is_some_and(|earliest| now < earliest) {
+            return;
+        }
+
+        let quarantine = match new.times {
+            QuarantineTimes::Fixed { start, end } => start..end,
+            QuarantineTimes::FromNow(lasts) => now..now.saturating_add(micros(lasts)),
+        };
+        self.born = quarantine.start;
+        self.marker = Some(Marker::from_stored(new.incarnation, *new.config, quarantine, new.floor));
     }
 
     /// Adds the node's process, incarnation and node set configuration to a grant.
@@ -113,6 +130,7 @@ impl MemoryNode {
             };
             if judge_aof(&evidence, &self.protections) == AofVerdict::Trusted {
                 restarted.marker = Some(marker);
+                restarted.born = old.born;
             }
         }
 
@@ -137,7 +155,7 @@ impl MemoryNode {
         }
 
         let marker = table.server.marker?;
-        if !is_quarantined(&marker) {
+        if marker.floor.is_some() {
             return None;
         }
 
@@ -157,80 +175,13 @@ impl MemoryNode {
     pub(super) fn mark_now(&self, request: &MarkRequest) -> MemoryStatus {
         let mut table = lock(&self.table);
         let now = self.node_time(&table);
-        if let Some(marker) = self.changed_marker(&table.server, request, now) {
-            table.server.marker = Some(marker);
-        }
 
+        // The server's uptime must not count towards a quarantine, because a flush can lose locks
+        // at any time.
+        let uptime = now.saturating_since(table.server.started);
+        let past = if self.protections.quarantine_from_marker() { Duration::ZERO } else { uptime };
+
+        table.server.mark(request, now.as_micros(), past);
         table.server.status()
     }
-
-    /// Applies `request` to the marker. Returns the new marker, or `None` if it does not change.
-    fn changed_marker(&self, server: &ServerState, request: &MarkRequest, now: Instant) -> Option<Marker> {
-        let config = request.node_set;
-
-        match request.mark {
-            Mark::Quarantine { incarnation, lasts } => {
-                // Start the quarantine now, not at the server's startup, because a flush can lose
-                // locks at any time.
-                let from = if self.protections.quarantine_from_marker() { now } else { server.started };
-                Some(Marker::new(incarnation, config, from.saturating_add(lasts).as_micros(), None))
-            }
-            Mark::Join => {
-                let marker = server.marker?;
-                if !is_quarantined(&marker) {
-                    return None;
-                }
-
-                Some(Marker { node_set: config, ..marker })
-            }
-            Mark::Admit { floor } => {
-                let marker = server.marker?;
-                if !marker.provisional && !may_end_quarantine(&marker, Duration::ZERO, now) {
-                    return None;
-                }
-
-                let floor = marker.floor.max(Some(floor));
-                Some(Marker { node_set: config, floor, provisional: false, ..marker })
-            }
-            Mark::AdmitProvisionally { floor, after } => {
-                let marker = server.marker?;
-                if !may_end_quarantine(&marker, after, now) {
-                    return None;
-                }
-
-                Some(Marker { node_set: config, floor: Some(floor), provisional: true, ..marker })
-            }
-            Mark::Init { incarnation, floor } => {
-                if server.marker.is_some_and(|marker| request.has_lost_to(&marker)) {
-                    return None;
-                }
-
-                // A marked node has kept its data, so its incarnation stays and its floor must not
-                // fall.
-                let incarnation = server.incarnation().unwrap_or(incarnation);
-                let floor = floor.max(server.floor());
-                let marker = Marker::new(incarnation, config, now.as_micros(), Some(floor));
-                Some(Marker { skipped_quarantine: true, ..marker })
-            }
-            Mark::Raise { floor } => {
-                // Raise only an existing floor. Setting one on a quarantined node would end its
-                // quarantine.
-                let marker = server.marker?;
-                let floor = marker.floor.map(|old| old.max(floor));
-                Some(Marker { node_set: config, floor, ..marker })
-            }
-        }
-    }
-}
-
-/// Whether the node is in quarantine. A quarantine lasts until a floor is stored, even after its
-/// end time.
-fn is_quarantined(marker: &Marker) -> bool {
-    marker.floor.is_none()
-}
-
-/// Whether the node is still in quarantine, although the end time passed at least `delay` ago.
-fn may_end_quarantine(marker: &Marker, delay: Duration, now: Instant) -> bool {
-    let delay = micros(delay);
-    is_quarantined(marker) && now.as_micros() >= marker.until.saturating_add(delay)
 }

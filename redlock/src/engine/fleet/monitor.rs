@@ -10,6 +10,7 @@
 
 mod clocks;
 mod init;
+mod log;
 mod quarantine;
 mod roster;
 
@@ -28,6 +29,7 @@ use crate::protocol::safety::membership::roster_to_spread;
 use crate::protocol::safety::restart::{Action, ObservedNode, Risk};
 use crate::protocol::{LostReason, NodeMask};
 use crate::telemetry::events;
+pub(crate) use log::LoggedState;
 
 /// Every node is probed this often, because votes do not show every problem.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);

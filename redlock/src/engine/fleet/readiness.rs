@@ -4,7 +4,6 @@
 //! Errors, events, `redlock status`, `doctor` and `run -v` all use this judgement. It is pure code;
 //! callers provide what is known of the nodes.
 
-mod display;
 mod prediction;
 
 #[cfg(test)]
@@ -110,7 +109,7 @@ impl Readiness {
         self
     }
 
-    fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> Usage {
         self.snapshot.as_ref().map_or(Usage::Unknown, |snapshot| snapshot.usage)
     }
 
@@ -125,7 +124,7 @@ impl Readiness {
     }
 
     /// Whether the node with this address would not grant now.
-    pub(super) fn has_obstacle(&self, address: &str) -> bool {
+    pub(crate) fn has_obstacle(&self, address: &str) -> bool {
         self.obstacles.iter().any(|obstacle| *obstacle.node == *address)
     }
 
@@ -140,7 +139,7 @@ impl Readiness {
     }
 
     /// How many nodes have no known obstacle.
-    fn unhindered(&self) -> usize {
+    pub(crate) fn unhindered(&self) -> usize {
         self.quorum.nodes().saturating_sub(self.obstacles.len())
     }
 
@@ -184,7 +183,7 @@ impl Readiness {
     }
 
     /// For each obstacle, the longest time until it ends. `None` if waiting does not end it.
-    fn waits(&self) -> Vec<Option<Duration>> {
+    pub(crate) fn waits(&self) -> Vec<Option<Duration>> {
         let predicted = match &self.snapshot {
             Some(snapshot) => snapshot.waits(self.quorum, &self.obstacles),
             None => Vec::new(),
@@ -247,7 +246,7 @@ impl Obstacle {
     }
 
     /// Whether this obstacle lasts until somebody changes a setting or a key.
-    fn needs_people(&self) -> bool {
+    pub(crate) fn needs_people(&self) -> bool {
         match &self.kind {
             // `Foreign` and `Protocol` errors may be temporary: an operator may be running
             // `redlock nodes` or `redlock init`, and a malformed reply may be a one-off.
@@ -259,14 +258,14 @@ impl Obstacle {
         }
     }
 
-    pub(super) fn is_clock(&self) -> bool {
+    pub(crate) fn is_clock(&self) -> bool {
         self.kind.failure() == Some(NodeErrorKind::Clock)
     }
 }
 
 impl ObstacleKind {
     /// The kind of the error, if the node has failed.
-    pub(super) fn failure(&self) -> Option<NodeErrorKind> {
+    pub(crate) fn failure(&self) -> Option<NodeErrorKind> {
         if let Self::Failed(error) = self { Some(error.kind) } else { None }
     }
 

@@ -14,7 +14,8 @@ use crate::engine::dispatch::{Rank, reply_within};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::LockName;
 use crate::node::{
-    Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,
+    Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, ReleaseRequest,
+    Released, Reply, RevokeRequest,
 };
 use crate::protocol::RequestKind;
 
@@ -135,6 +136,18 @@ impl Driver {
     ) -> Vec<IndexedReply<Reply>> {
         let calls =
             nodes.into_iter().map(|node| (node, Arc::clone(&self.nodes[node]).revoke(request.clone())));
+        self.request_each(calls, timeout).await
+    }
+
+    /// Releases another client's key or tombstone on these nodes.
+    pub(crate) async fn release(
+        &self,
+        nodes: Vec<usize>,
+        request: &ReleaseRequest,
+        timeout: Duration,
+    ) -> Vec<IndexedReply<Released>> {
+        let calls =
+            nodes.into_iter().map(|node| (node, Arc::clone(&self.nodes[node]).release(request.clone())));
         self.request_each(calls, timeout).await
     }
 

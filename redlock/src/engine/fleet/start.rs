@@ -218,13 +218,6 @@ pub(crate) fn same_server_text(first: &str, second: &str) -> String {
     )
 }
 
-/// Whether a node with this error is no worse than one that is down, so that a client may start
-/// without it. An address that leads to other servers than intended is worse: other clients may
-/// count votes from there.
-pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
-    error.kind != NodeErrorKind::Foreign || error.cause == Cause::LaterMarker
-}
-
 /// Whether a client would store its list on these nodes: some have no marker, and none shows a
 /// trace of one. Nodes that have all restarted empty look the same, because they have lost their
 /// rosters too.

@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("telemetry", &["id", "env", "protocol", "node"]),
     ("backend", &["compact", "protections", "id", "env", "node", "telemetry"]),
     ("engine", &["compact", "protections", "id", "env", "protocol", "node", "telemetry"]),
+    ("explain", &["id", "protocol", "node", "telemetry", "engine"]),
     (
         "api",
         &[
@@ -29,6 +30,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "telemetry",
             "backend",
             "engine",
+            "explain",
             "root",
         ],
     ),
@@ -119,6 +121,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
                 .replace("crate::protocol::safety::balancer::", "")
                 .replace("crate::protocol::safety::eviction::", "")
                 .replace("crate::protocol::safety::failover::", "")
+                .replace("crate::protocol::safety::marker_change::", "")
                 .replace("crate::protocol::safety::replacement::", "")
                 .replace("crate::protocol::safety::coarse_clock::", "")
         } else {

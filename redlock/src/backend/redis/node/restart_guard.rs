@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 
 use crate::backend::connection::reconnect::ControlRequest;
-use crate::backend::marker::marker_change::changed;
 use crate::backend::marker::marker_text;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::reply::Returned;
@@ -20,6 +19,7 @@ use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, Mark, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture,
 };
+use crate::protocol::safety::marker_change::changed;
 
 /// While the marker is unchanged, probes read the server's ids at most this often. Every script
 /// checks the process and the marker anyway.
@@ -122,7 +122,9 @@ impl RedisNode {
         // without a restart.
         let is_counted_from_marker = self.state.protections.quarantine_from_marker();
         let past = if is_counted_from_marker { Duration::ZERO } else { session.server.uptime };
-        let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
+        let Some(new) = changed(request, text.map(marker_text::Text::stored), past) else {
+            return Ok(session.marker.status());
+        };
 
         let update = MarkerUpdate {
             expected: stored.clone(),

@@ -11,13 +11,13 @@ use super::script_loading::Bundle;
 use super::state::NodeState;
 use super::{aof, script_loading};
 use crate::backend::fault::Fault;
-use crate::backend::marker::marker_change::QuarantineTimes;
 use crate::backend::marker::marker_text::{self, Text};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::{Guard, Script};
 use crate::backend::redis::codec::server_info::{Server, has_replicated, were_statistics_reset};
 use crate::backend::redis::transport::connection::Connection;
 use crate::protocol::safety::aof::AofVerdict;
+use crate::protocol::safety::marker_change::QuarantineTimes;
 
 /// Updates the marker with the server's current ids, if the server has kept its data. The
 /// incarnation stays the same, so there is no quarantine. With `trustAof`, also records whether the

@@ -8,7 +8,6 @@ use futures::future::{BoxFuture, join3};
 
 use super::roster;
 use crate::backend::fault::Fault;
-use crate::backend::marker::marker_change::QuarantineTimes;
 use crate::backend::marker::marker_text::{self, MarkerState};
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::script_call::ScriptCall;
@@ -18,6 +17,7 @@ use crate::backend::redis::codec::{keys, reply};
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::{FencingToken, micros};
 use crate::node::{Cause, Identity, NodeErrorKind};
+use crate::protocol::safety::marker_change::QuarantineTimes;
 
 /// How far a counter can be ahead of the server's clock without being recorded in [`keys::TOP`], in
 /// microseconds. The scripts have the same constant.

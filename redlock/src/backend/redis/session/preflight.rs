@@ -5,12 +5,15 @@
 
 mod aof;
 mod check;
+mod default_user;
 mod findings;
 mod judge;
 mod memory;
+mod pending_quarantine;
 mod permissions;
 mod replicated;
 mod settings;
+mod unread;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,23 +22,25 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 use futures::future::{BoxFuture, OptionFuture, join, join3, join4};
 
-use super::aof::{IO_THREADS, judge_restart, may_reply_early, read_replay, read_settings};
-use super::marker::{self, Marker};
+use super::aof::{IO_THREADS, may_reply_early};
 use super::server_reads::{SettingReplies, info_text, read_clock};
 use super::state::{NodeState, Session};
 use crate::backend::fault::Fault;
-use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
-use crate::node::{ClockReading, Code, Examination, Finding};
+use crate::node::{ClockReading, Code, Examination};
 use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
-use judge::{Client, Unread};
+use default_user::{
+    DefaultUser, DefaultUserReadings, default_user, default_user_affects_access, examine_default_user,
+};
+use judge::Client;
 use permissions::{ACL_GETUSER, CONFIG_GET};
 pub(crate) use replicated::adapt_to_replication;
 use settings::Settings;
+use unread::Unread;
 
 /// The maximum age of a [`Preview`]. An examination ignores an older one.
 const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
@@ -275,7 +280,7 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
         examination.findings.extend(judge::without_id(field, &readings.info));
     }
     if client.trusts_aof && examination.findings.iter().any(|found| found.is(Code::Durable)) {
-        examination.findings.extend(pending_quarantine(state, session).await?);
+        examination.findings.extend(pending_quarantine::finding(state, session).await?);
     }
 
     examination.aof = Some(aof::setup(&readings, client.user));
@@ -303,28 +308,6 @@ pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'s
         check::check(&session.connection, &session.server, key, optional_commands().into()).await.ok()?;
     let may_read = permissions::may_send(&state.config, &checked, 0, CONFIG_GET);
     settings::read_one(&session.connection, name, may_read).await.ok()
-}
-
-/// Reports why `trustAof` does not trust a restarted server. This only works until the quarantine
-/// starts, because its new marker replaces the evidence.
-async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<Finding>, Fault> {
-    let Session { connection, server, marker, .. } = session;
-    let Marker::Unmarked { earlier: Some(text), .. } = marker else { return Ok(None) };
-    let has_restarted = text.process != server.run_id;
-    if !has_restarted {
-        return Ok(None);
-    }
-
-    let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
-    let verdict = judge_restart(state, server, text, settings?.mode(server), replay?);
-
-    // If another client has replaced the marker in the meantime, it may also have removed the
-    // evidence, so report nothing.
-    let current = marker::read(connection, server).await?;
-    if current != *marker {
-        return Ok(None);
-    }
-    Ok(aof::distrust(verdict))
 }
 
 /// Takes all readings in one pipeline. `permissions` says which of the [`optional_commands`] the
@@ -355,79 +338,4 @@ fn read<'a>(
 /// grant, and a member of a Cluster redirects.
 fn relies_on_read_only(config: &RedisConfig, server: &Server) -> bool {
     !config.restart_guard && !config.topology.has_sentinels() && !server.is_member
-}
-
-/// The fields of [`Readings`] that describe the default user.
-#[derive(Default)]
-struct DefaultUserReadings {
-    open: Option<Result<bool, Unread>>,
-    may_replay: Option<bool>,
-}
-
-/// Reads the default user's ACL, if it affects who can access this server or how its AOF is
-/// replayed.
-async fn examine_default_user(
-    state: &NodeState,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    server: &Server,
-    permissions: &CheckResult,
-) -> DefaultUserReadings {
-    let affects_access = default_user_affects_access(state, config);
-    let affects_replay = aof::replays_as_default_user(&server.version, server.is_valkey);
-    if !affects_access && !affects_replay {
-        return DefaultUserReadings::default();
-    }
-
-    let user = match permissions::may_send(&state.config, permissions, 1, ACL_GETUSER) {
-        Ok(()) => default_user(connection).await,
-        Err(why) => Err(why),
-    };
-
-    let mut readings = DefaultUserReadings::default();
-    if affects_replay && let Ok(user) = &user {
-        readings.may_replay = user.may_replay;
-    }
-    if affects_access {
-        readings.open = Some(user.map(|user| user.is_open));
-    }
-    readings
-}
-
-fn default_user_affects_access(state: &NodeState, config: &RedisConfig) -> bool {
-    let login = &state.config.server.access.login;
-    judge::must_examine_default_user(
-        &config.endpoint().host,
-        login.username.as_deref(),
-        login.password.is_some(),
-    )
-}
-
-struct DefaultUser {
-    /// Whether the default user needs no password.
-    is_open: bool,
-    may_replay: Option<bool>,
-}
-
-async fn default_user(connection: &Connection) -> Result<DefaultUser, Unread> {
-    let reply = connection.command("ACL", vec!["GETUSER".into(), "default".into()]).await;
-    let frame = reply.map_err(|failure| judge::unread(&failure))?;
-
-    // The reply contains hashes of passwords. Only the flags and permissions are read.
-    let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
-    let Some(flags) = value_after(data, "flags").and_then(reply::texts) else {
-        return Err(Unread::new("its reply to ACL GETUSER has no flags"));
-    };
-    let commands = value_after(data, "commands").and_then(reply::text);
-    let keys = value_after(data, "keys").and_then(reply::text);
-
-    Ok(DefaultUser {
-        is_open: flags.contains(&"nopass") && flags.contains(&"on"),
-        may_replay: commands.zip(keys).and_then(|(commands, keys)| aof::may_replay(commands, keys)),
-    })
-}
-
-fn value_after<'a>(items: &'a [Resp3Frame], name: &str) -> Option<&'a Resp3Frame> {
-    let index = items.iter().position(|item| reply::text(item) == Some(name))?;
-    items.get(index + 1)
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::fleet::voting::restart_guard::Shift;
 use crate::env::wall_offset;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::MarkRequest;
@@ -157,20 +156,5 @@ impl NodeMonitor<'_> {
             }
         }
         requests
-    }
-
-    /// Logs that the clock of a node has moved: once for each move, even if it takes several
-    /// attempts to handle it.
-    fn log_clock_move(&self, node: usize, moved: Moved) {
-        let mut state = self.restart_guard.state();
-        let Some(record) = state.nodes.get_mut(node) else { return };
-        if record.moved == Some(moved.at) {
-            return;
-        }
-        record.moved = Some(moved.at);
-        drop(state);
-
-        self.driver.meters.clock_moved(node);
-        events::node_clock_moved(self.driver.nodes()[node].address(), Shift(moved.by));
     }
 }

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::fleet::voting::restart_guard::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
 use crate::node::{Cause, NodeError};
 use crate::protocol::safety::membership::{self, Judgement};
 use crate::protocol::safety::restart::{Action, ConfigMismatch, NodeTiming, ObservedNode, RestartGuard};
 use crate::protocol::{NodeMask, Trust};
 use crate::telemetry::events;
-use crate::telemetry::log::Route;
 
 impl NodeMonitor<'_> {
     /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines
@@ -186,59 +184,6 @@ impl NodeMonitor<'_> {
             min_floor: state.nodes[node].min_floor,
         }
     }
-
-    /// The time left in a node's quarantine, rounded up to the next millisecond. It is read from
-    /// the marker if possible, because another client may have started the quarantine earlier.
-    fn remaining_quarantine(&self, node: usize, status: MemoryStatus) -> Duration {
-        let time = self.time_of(node, self.driver.env.now());
-        let Some((marker, time)) = status.marker().zip(time) else {
-            return self.restart_guard.rules.quarantine;
-        };
-
-        let micros = marker.until.saturating_sub(time);
-        Duration::from_millis(micros / 1_000 + 1)
-    }
-
-    /// Logs each state of a node once.
-    fn log_state(&self, node: usize, address: &str, status: MemoryStatus, exclusion: Option<ConfigMismatch>) {
-        let mut state = self.restart_guard.state();
-        let Some(record) = state.nodes.get_mut(node) else { return };
-        let Some(current) = state_to_log(status, exclusion) else { return };
-        let before = record.logged.replace(current);
-        drop(state);
-
-        if before == Some(current) {
-            return;
-        }
-
-        match current {
-            LoggedState::Foreign(mismatch) => {
-                let reason = self.restart_guard.error(node, &address.into(), mismatch).detail;
-                match mismatch {
-                    ConfigMismatch::NotInRoster { .. } => events::node_not_member(address, &reason),
-                    _ => events::node_foreign(Route::InPlace, address, reason),
-                }
-            }
-            LoggedState::Quarantined(_) => {
-                self.driver.meters.quarantined(node);
-                events::node_quarantined(Route::InPlace, address, self.remaining_quarantine(node, status));
-            }
-            // Do not log nodes that were in order from the start, or whose provisional floor became
-            // final.
-            LoggedState::Admitted(_) if before.is_none() => {}
-            LoggedState::Admitted(incarnation)
-                if before == Some(LoggedState::AdmittedProvisionally(incarnation)) => {}
-            LoggedState::AdmittedProvisionally(_) if before.is_none() => {}
-            LoggedState::AdmittedProvisionally(_) => {
-                self.driver.meters.admitted(node);
-                events::node_admitted_provisionally(address);
-            }
-            LoggedState::Admitted(_) => {
-                self.driver.meters.admitted(node);
-                events::node_admitted(address);
-            }
-        }
-    }
 }
 
 /// Whether `mark` ends a node's quarantine while another node is admitted already. Nodes that start
@@ -246,24 +191,4 @@ impl NodeMonitor<'_> {
 fn is_readmission(node: usize, mark: Mark, seen: &[ObservedNode]) -> bool {
     let is_admission = matches!(mark, Mark::Admit { .. } | Mark::AdmitProvisionally { .. });
     is_admission && !seen[node].status.may_grant() && seen.iter().any(|other| other.status.may_grant())
-}
-
-/// The state of a node for the log. `None` if it is unknown, or has neither a marker nor an
-/// exclusion.
-fn state_to_log(status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Option<LoggedState> {
-    if status == MemoryStatus::Unknown {
-        return None;
-    }
-    if let Some(mismatch) = exclusion {
-        return Some(LoggedState::Foreign(mismatch));
-    }
-
-    let MemoryStatus::Marked(marker) = status else { return None };
-    // A marker without a floor means that the node is still in quarantine, because admission sets
-    // the floor.
-    match marker.floor {
-        None => Some(LoggedState::Quarantined(marker.incarnation)),
-        Some(_) if marker.provisional => Some(LoggedState::AdmittedProvisionally(marker.incarnation)),
-        Some(_) => Some(LoggedState::Admitted(marker.incarnation)),
-    }
 }

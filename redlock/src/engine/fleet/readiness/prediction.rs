@@ -181,7 +181,7 @@ impl FleetSnapshot {
     }
 
     /// Whether a marker shows a change of the node set that is not finished.
-    pub(super) fn is_changing(&self) -> bool {
+    pub(crate) fn is_changing(&self) -> bool {
         self.nodes.iter().filter_map(|node| node.status.stored()).any(|config| config.stage != Stage::Settled)
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::env::lock;
 use crate::id::{Incarnation, Instant};
-use crate::node::{Finding, Identity, NodeError};
+use crate::node::{Identity, NodeError};
 use crate::protections::Protections;
 use crate::protocol::safety::eviction::Eviction;
 use crate::protocol::safety::process::{Processes, is_checked};
@@ -171,20 +171,18 @@ impl Checks {
         }
     }
 
-    /// Records a later check of a server that has passed. `finding` is its error about eviction, if
-    /// it has one.
+    /// Records a later check of a server that has passed. `reason` describes its eviction.
     pub(crate) fn record_eviction(
         &self,
         node: usize,
-        finding: Option<&Finding>,
+        evicts: bool,
+        reason: Option<String>,
         now: Instant,
         longest_lock: Duration,
     ) {
-        let text = finding.map(Finding::to_string_without_node);
-
         let record = &mut lock(&self.records)[node];
-        record.eviction = record.eviction.after_check(text.is_some(), now, longest_lock);
-        record.eviction_finding = text;
+        record.eviction = record.eviction.after_check(evicts, now, longest_lock);
+        record.eviction_finding = reason;
     }
 
     pub(crate) fn eviction(&self, node: usize) -> Eviction {

@@ -3,6 +3,7 @@
 //! This module does not send requests. The monitor inspects the nodes, and records its results
 //! here.
 
+mod errors;
 mod evidence;
 mod mismatches;
 mod obstacles;
@@ -15,12 +16,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Notify;
 
+use crate::engine::fleet::monitor::LoggedState;
 use crate::engine::settings::Settings;
 use crate::env::{Env, MutexGuard, lock, wall_offset};
-use crate::id::{Incarnation, Instant, MemoryStatus};
+use crate::id::{Instant, MemoryStatus};
 use crate::node::{Node, NodeError};
 use crate::protections::Protections;
-use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
+use crate::protocol::safety::restart::{RestartGuard, ShortQuarantines};
 use crate::protocol::safety::verdict::Verdicts;
 use crate::protocol::{Clocks, LostReason, NodeMask, Quorum};
 pub(crate) use probes::known_states;
@@ -75,21 +77,6 @@ pub(crate) struct NodeRecord {
     pub(crate) moved: Option<Instant>,
     /// The error of the latest attempt to give it a marker, if too few sentinels had named it.
     pub(crate) awaits_sentinels: Option<NodeError>,
-}
-
-/// A node's state, as reported in the log. It includes the incarnation, so that a second quarantine
-/// of the same node counts as a change and is logged too.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LoggedState {
-    /// The node has a marker, but may not grant new locks yet.
-    Quarantined(Incarnation),
-    /// The node grants locks.
-    Admitted(Incarnation),
-    /// The node grants locks, but its floor is provisional. Too few other nodes reported their
-    /// fencing counters, so the floor relies on the current time.
-    AdmittedProvisionally(Incarnation),
-    /// This client does not count the node's votes.
-    Foreign(ConfigMismatch),
 }
 
 impl RestartGuardState {

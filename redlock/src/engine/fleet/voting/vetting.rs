@@ -8,15 +8,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::engine::deadline::before;
-use crate::engine::fleet::start::is_misconfiguration;
-use crate::engine::fleet::voting::preflight::{self, Criteria, OneLine, Report};
+use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode, examine, is_away};
 use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver, Probed};
-use crate::node::{Code, Identity, MemoryStatus, NodeError, NodeErrorKind};
+use crate::node::{Identity, MemoryStatus, NodeError, NodeErrorKind};
+use crate::protocol::safety::assess::Fitness;
 use crate::protocol::safety::membership::same_server;
-use crate::telemetry::events;
-use crate::telemetry::log::Route;
 
 /// The interval between attempts, and the minimum timeout of their probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,26 +26,61 @@ const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause between attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(250);
 
-/// Starts the tasks. If `criteria` is `None`, the preflight checks are skipped. With `strict`,
-/// warnings also fail a server.
-pub(crate) fn start(driver: &Arc<Driver>, criteria: Option<Criteria>, strict: bool) {
-    for node in 0..driver.nodes().len() {
-        let shared = Arc::clone(driver);
-        let mut closed = driver.checks.closed.subscribe();
+/// Reports on the examinations. It can withhold a vote, but never give one.
+pub(crate) trait Reviewer: Send + Sync {
+    /// Describes why a server is unfit. For a strict client, a warning is such a reason too.
+    fn objection(&self, driver: &Driver, examined: &ExaminedNode) -> Option<String>;
 
-        driver.spawn_service(async move {
+    /// Logs the warnings about the first server that has passed at its address.
+    fn log_warnings(&self, driver: &Driver, examined: &ExaminedNode);
+}
+
+/// How a client examines its servers.
+#[derive(Clone)]
+pub(crate) struct Preflight {
+    pub(crate) criteria: Criteria,
+    pub(crate) reviewer: Arc<dyn Reviewer>,
+}
+
+/// Starts the tasks. Without `preflight`, the servers are only probed.
+pub(crate) fn start(driver: &Arc<Driver>, preflight: Option<&Preflight>) {
+    for node in 0..driver.nodes().len() {
+        let vetted = Arc::clone(driver);
+        let preflight = preflight.cloned();
+        driver.spawn_until_closed(Box::pin(
+            async move { keep_vetted(&vetted, node, preflight.as_ref()).await },
+        ));
+    }
+}
+
+impl Driver {
+    /// Runs a task until the client is dropped.
+    pub(super) fn spawn_until_closed(&self, task: BoxFuture<'static, ()>) {
+        let mut closed = self.checks.closed.subscribe();
+
+        self.spawn_service(async move {
             tokio::select! {
                 biased;
                 _ = closed.wait_for(|&closed| closed) => {}
-                () = keep_vetted(&shared, node, criteria, strict) => {}
+                () = task => {}
             }
         });
+    }
+
+    pub(super) async fn examine_one(
+        &self,
+        node: usize,
+        identity: Identity,
+        criteria: Criteria,
+    ) -> ExaminedNode {
+        examine(&*self.env, &self.nodes[node..=node], vec![Ok(identity)], criteria).await.swap_remove(0)
     }
 }
 
 /// Vets each new server of one node, and repeats that until it passes. Logs each problem once.
 /// Never returns.
-async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) {
+async fn keep_vetted(driver: &Driver, node: usize, preflight: Option<&Preflight>) {
+    let criteria = preflight.map(|preflight| preflight.criteria);
     let env = &*driver.env;
     let checks = &driver.checks;
     let mut logged = None;
@@ -70,10 +105,9 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
 
         let timeout = driver.node_timeout.max(RETRY_INTERVAL);
         let reply = driver.probe_each([node], timeout).await.pop().map(|(_, reply)| reply);
-        let is_misconfigured = matches!(&reply, Some(Err(error)) if is_misconfiguration(error));
-        let result = match reply {
-            Some(Ok(identity)) => vet(driver, node, identity, criteria, strict).await,
-            Some(Err(error)) => vet_after_failed_probe(driver, node, error, criteria, strict).await,
+        let result = match &reply {
+            Some(Ok(identity)) => vet(driver, node, identity.clone(), preflight).await,
+            Some(Err(error)) => vet_after_failed_probe(driver, node, error.clone(), preflight).await,
             None => CheckState::Due,
         };
         pause = match result {
@@ -84,11 +118,7 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
         if let CheckState::Unfit(error) = &result
             && logged.as_ref() != Some(error)
         {
-            if is_misconfigured || is_misconfiguration(error) {
-                events::node_unfit(&error.node, &error.detail);
-            } else {
-                log_unfit(driver, node, error);
-            }
+            driver.log_unfit(node, error, reply.and_then(Result::err));
             logged = Some(error.clone());
         }
         if result != CheckState::Passed {
@@ -104,59 +134,39 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
     }
 }
 
-/// Logs why a server may not vote.
-fn log_unfit(driver: &Driver, node: usize, error: &NodeError) {
-    if let Some(server) = driver.nodes()[node].incarnation()
-        && error.kind == NodeErrorKind::Foreign
-    {
-        // Do not log a server with two addresses again if a round has already reported it.
-        let is_unreported = driver.is_new_duplicate(server);
-        if !is_unreported {
-            return;
-        }
-    }
-
-    events::node_foreign(Route::Queued, &error.node, &error.detail);
-}
-
 /// Tries once to vet a server that has replied to a probe. Its marker was judged as a side effect
 /// of that probe.
-async fn vet(
-    driver: &Driver,
-    node: usize,
-    identity: Identity,
-    criteria: Option<Criteria>,
-    strict: bool,
-) -> CheckState {
+async fn vet(driver: &Driver, node: usize, identity: Identity, preflight: Option<&Preflight>) -> CheckState {
     let server = Probed { identity, incarnation: driver.nodes()[node].incarnation() };
-
-    // A process that has passed before is not examined again.
     let is_new = !driver.checks.observe(node, server.processes());
     let is_first = !driver.checks.has_ever_passed(node);
-    let report = match criteria {
-        Some(criteria) if is_new => {
-            Some(preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria).await)
-        }
-        _ => None,
+
+    // A process that has passed before is not examined again.
+    let result = match preflight {
+        Some(preflight) if is_new => vet_new_process(driver, node, server, preflight).await,
+        _ => pass_if_distinct(driver, node, server),
     };
 
-    let result = conclude(driver, node, server, report.as_ref(), strict);
+    // Renew all leases now, because the new process may lack their keys.
+    if result == CheckState::Passed && is_new && !is_first {
+        driver.restore_leases();
+    }
+    result
+}
+
+async fn vet_new_process(driver: &Driver, node: usize, server: Probed, preflight: &Preflight) -> CheckState {
+    let is_first = !driver.checks.has_ever_passed(node);
+    let examined = driver.examine_one(node, server.identity.clone(), preflight.criteria).await;
+
+    let result = conclude(driver, node, server, &examined, preflight.reviewer.objection(driver, &examined));
     if result != CheckState::Passed {
         return result;
     }
 
     // The new process may have replaced one that evicted keys.
-    if let Some((report, criteria)) = report.as_ref().zip(criteria) {
-        driver.note_eviction(node, report, criteria);
-    }
-
+    driver.note_eviction(node, &examined, preflight.criteria);
     if is_first {
-        if let Some(report) = &report {
-            report.log_warnings();
-        }
-    } else if is_new {
-        // Renew all leases now, because the new process may lack their keys.
-        driver.restore_leases();
+        preflight.reviewer.log_warnings(driver, &examined);
     }
     CheckState::Passed
 }
@@ -167,24 +177,21 @@ async fn vet_after_failed_probe(
     driver: &Driver,
     node: usize,
     error: NodeError,
-    criteria: Option<Criteria>,
-    strict: bool,
+    preflight: Option<&Preflight>,
 ) -> CheckState {
     let is_member_away = error.kind.is_transient() && error.is_of_member;
     if is_member_away
         && let Some(server) = driver.checks.passed(node)
-        && let Some(criteria) = criteria
+        && let Some(preflight) = preflight
     {
         // The node's other servers hold different locks, so vet them without waiting for the failed
         // member.
-        let report =
-            preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria).await;
-        return conclude(driver, node, server, Some(&report), strict);
+        let examined = driver.examine_one(node, server.identity.clone(), preflight.criteria).await;
+        return conclude(driver, node, server, &examined, preflight.reviewer.objection(driver, &examined));
     }
 
-    // Mark the node as unfit if the error is permanent, or if it is a replica. Callers do not wait
-    // for an unfit node.
-    let is_unfit = !error.kind.is_transient() || error.kind == NodeErrorKind::ReadOnly;
+    // Callers do not wait for an unfit node.
+    let is_unfit = !is_away(&error);
 
     // Change the error's kind to the transient `NotReady`. If the node grants a lock before it is
     // vetted, the grant is rejected with this kind. The node is evidently working again by then, so
@@ -193,50 +200,39 @@ async fn vet_after_failed_probe(
     if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) }
 }
 
-/// Lets a server vote if it passed the examination and is not a duplicate of another node. `report`
-/// is `None` if the process does not need an examination: the checks are off, or it has passed them
-/// before.
+/// Lets a server vote if its examination allows that, and nobody has an `objection`.
 pub(crate) fn conclude(
     driver: &Driver,
     node: usize,
     mut server: Probed,
-    report: Option<&Report>,
-    strict: bool,
+    examined: &ExaminedNode,
+    objection: Option<String>,
 ) -> CheckState {
-    let Some(report) = report else { return pass_if_distinct(driver, node, server) };
-    let address = driver.nodes()[node].address();
-    let report = report.clone().about(address);
-
     // Record the result for the processes that were actually examined. A server may have restarted
     // between the probe and the examination.
-    if let Some(examined) = report.processes(address) {
-        server.identity.processes = examined.to_vec();
+    if let Some(examination) = examined.examination()
+        && !examination.processes.is_empty()
+    {
+        server.identity.processes.clone_from(&examination.processes);
     }
 
-    let refused = report.refused(strict);
-    if !refused.is_empty() {
-        driver.checks.refuse(node, server);
-        let detail = OneLine(&refused).to_string();
-        let error = NodeError::not_applied(&address.into(), NodeErrorKind::Unsupported, detail);
-        return CheckState::Unfit(error);
-    }
-
-    // Do not pass a server that did not reply, even though nothing bad was found.
-    for finding in report.findings() {
-        if finding.is(Code::Unreachable)
-            && let Some(error) = finding.error()
-        {
-            let away = NodeError::not_applied(&address.into(), NodeErrorKind::NotReady, error.detail);
-            return CheckState::Away(away.with_cause(error.cause));
+    match (&examined.fitness, &examined.reply, objection) {
+        (Fitness::Votes, _, None) => pass_if_distinct(driver, node, server),
+        (Fitness::Away, Err(error), _) => {
+            let away = NodeError::not_applied(&examined.address, NodeErrorKind::NotReady, &error.detail);
+            CheckState::Away(away.with_cause(error.cause))
+        }
+        (_, _, objection) => {
+            driver.checks.refuse(node, server);
+            let detail = objection.unwrap_or_default();
+            CheckState::Unfit(NodeError::not_applied(&examined.address, NodeErrorKind::Unsupported, detail))
         }
     }
-
-    pass_if_distinct(driver, node, server)
 }
 
 /// Lets a server pass, unless it has already passed under another address that is still connected.
 /// That would give it two votes.
-fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
+pub(crate) fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
     let statuses = driver.statuses();
     // Only tests switch this protection off. A server without an id is never treated as a
     // duplicate.

@@ -1,6 +1,9 @@
+use std::time::Duration;
+
 use super::*;
+use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::{FencingToken, OwnerToken};
-use crate::node::Description;
+use crate::node::{Description, NodeErrorKind};
 use crate::protocol::safety::validation::{Rejection, Validated};
 
 fn node(answer: Result<Inspection, NodeError>) -> NodeView {

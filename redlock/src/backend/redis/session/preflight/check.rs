@@ -13,7 +13,7 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 use futures::future::{BoxFuture, join_all};
 
-use super::judge::Unread;
+use super::unread::{Unread, unread};
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::verbatim;
 use crate::backend::redis::codec::reply;
@@ -75,7 +75,7 @@ impl CheckResult {
             _ if failure.cause == Cause::ClusterDown => {
                 Ok(Self::ScriptReply(Checked { refusal: Some(failure), may: None }))
             }
-            _ => Ok(Self::Unread(super::judge::unread(&failure))),
+            _ => Ok(Self::Unread(unread(&failure))),
         }
     }
 

@@ -7,15 +7,6 @@ use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, RESTORE_COMMANDS};
 use crate::id::Readable;
 use crate::node::{Code, Detail, Finding, NodeErrorKind};
 
-pub(super) fn cluster_member() -> Finding {
-    Code::ClusterMember
-        .error("is part of a Cluster (cluster-enabled yes), which fails over and moves keys")
-        .with_advice(
-            "give a server with cluster-enabled no, or use the whole Cluster: cluster = true and restartGuard = false \
-             in a configuration file",
-        )
-}
-
 pub(super) fn has_replicas(count: u64) -> Finding {
     let text = match count {
         1 => "has a replica, which may miss the latest locks if it is promoted".to_owned(),
@@ -54,30 +45,6 @@ fn advice_on_replicas() -> String {
     format!(
         "bring its replicas back; or set {NEEDED_REPLICAS} to 0 there, but only if no replica can ever replace it"
     )
-}
-
-/// The server's policy evicts keys. `maxmemory` is `None` if the server does not report it.
-pub(super) fn evicts(policy: &str, maxmemory: Option<u64>) -> Finding {
-    let detail = Detail::Evicts { policy: policy.to_owned(), maxmemory };
-
-    // Without a limit, the memory never counts as full.
-    if maxmemory == Some(0) {
-        return Code::Eviction
-            .warning(format!(
-                "would evict locks if it had a memory limit (maxmemory-policy {policy}, maxmemory 0)"
-            ))
-            .with_advice("set maxmemory-policy to noeviction there")
-            .with_detail(detail);
-    }
-
-    let limit = maxmemory.map_or("not reported".to_owned(), |limit| Bytes(limit).to_string());
-    Code::Eviction
-        .error(format!("evicts locks when its memory is full (maxmemory-policy {policy}, maxmemory {limit})"))
-        .with_advice(
-            "set maxmemory-policy to noeviction there, and empty the server if it has evicted keys; \
-             or accept lost locks: allowEviction = true (allow_eviction(true), --allow-eviction)",
-        )
-        .with_detail(detail)
 }
 
 pub(super) fn memory_nearly_full(used: u64, maxmemory: u64) -> Finding {
@@ -156,18 +123,8 @@ pub(super) fn unused_password() -> Finding {
         .with_advice("set requirepass there, or leave the password out here")
 }
 
-/// The server's `INFO` lacks this id. It can then only be the sole node.
-pub(super) fn unidentified(field: &'static str) -> Finding {
-    Code::NoServerId
-        .warning(format!(
-            "reports no {field}, so after a restart or failover it can grant a held lock again unnoticed"
-        ))
-        .with_advice("use it only for work that may run twice")
-        .with_detail(Detail::MissingId(field))
-}
-
 /// Formats a number of bytes for people.
-struct Bytes(u64);
+pub(super) struct Bytes(pub(super) u64);
 
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -183,7 +140,8 @@ impl fmt::Display for Bytes {
 #[test]
 fn control_characters_from_a_server_are_escaped() {
     let evil = "\u{1b}[2J";
-    for (finding, count) in [(evicts(evil, Some(1)), 1), (syncs_late(evil), 1), (not_permitted(evil, &[]), 2)]
+    for (finding, count) in
+        [(super::judge::evicts(evil, Some(1)), 1), (syncs_late(evil), 1), (not_permitted(evil, &[]), 2)]
     {
         let text = finding.to_string();
         assert_eq!(text.matches("\\u{1b}").count(), count, "{text}");

@@ -3,7 +3,7 @@
 use fred::types::Value;
 
 use super::check::{CheckResult, May};
-use super::judge::Unread;
+use super::unread::Unread;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::id::LockName;

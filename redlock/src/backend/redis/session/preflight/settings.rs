@@ -1,6 +1,7 @@
 //! The settings that the checks read with `CONFIG GET`, by name.
 
-use super::judge::{self, Unread};
+use super::judge;
+use super::unread::{Unread, unread};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::session::server_reads::SettingReplies;
 use crate::backend::redis::transport::connection::Connection;
@@ -50,6 +51,14 @@ pub(super) async fn read_one(
 }
 
 fn value(replies: &SettingReplies, name: &str) -> Result<String, Unread> {
-    let frame = replies.get(name).map_err(|failure| judge::unread(&failure))?;
-    judge::setting(reply::texts(frame).as_deref(), name)
+    let frame = replies.get(name).map_err(|failure| unread(&failure))?;
+    setting(reply::texts(frame).as_deref(), name)
+}
+
+/// The value in a reply to CONFIG GET.
+pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unread> {
+    match reply {
+        Some([found, value]) if *found == name => Ok((*value).to_owned()),
+        _ => Err(Unread::new("the server does not report it")),
+    }
 }

@@ -62,6 +62,15 @@ impl RestartGuardState {
         verdicts
     }
 
+    /// Records the latest reading of each watched clock.
+    pub(crate) fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
+        for (index, node) in nodes.iter().enumerate().filter(|(index, _)| self.is_watched(*index)) {
+            if let Some(reading) = node.clock() {
+                self.state().clocks.observe(index, reading.least, reading.most, reading.taken);
+            }
+        }
+    }
+
     /// Returns a copy of the clock state, updated with the latest readings. A query must not record
     /// a jump in the shared state: only the monitor clears jumps, and a read-only client has no
     /// monitor.

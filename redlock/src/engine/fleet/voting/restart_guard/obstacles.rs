@@ -18,7 +18,7 @@ use crate::protocol::safety::validation::{
 impl RestartGuardState {
     /// The nodes that would not grant now, and a snapshot for predicting when they will. Does not
     /// write to the nodes.
-    pub(crate) fn assess<'a>(
+    pub(crate) fn predict<'a>(
         &'a self,
         env: &'a dyn Env,
         nodes: &'a [Arc<dyn Node>],
@@ -60,15 +60,6 @@ impl RestartGuardState {
             trusts_aof: self.trusts_aof,
             nodes: nodes.collect(),
         })
-    }
-
-    /// Records the latest reading of each watched clock.
-    pub(crate) fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
-        for (index, node) in nodes.iter().enumerate().filter(|(index, _)| self.is_watched(*index)) {
-            if let Some(reading) = node.clock() {
-                self.state().clocks.observe(index, reading.least, reading.most, reading.taken);
-            }
-        }
     }
 
     /// The nodes that would not grant now because of their settings, markers or clocks, with the

@@ -1,12 +1,11 @@
-//! Records the probes and rosters of the nodes, and reports the changes of the node set that they
-//! show.
+//! Records the probes and rosters of the nodes.
 
 use std::sync::Arc;
 
 use super::RestartGuardState;
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{Code, Finding, Identity, Node, NodeError};
-use crate::protocol::safety::membership::{self, RosterCopy};
+use crate::node::{Identity, Node, NodeError};
+use crate::protocol::safety::membership::RosterCopy;
 use crate::protocol::safety::restart::ObservedNode;
 use crate::protocol::safety::verdict::Probe;
 
@@ -62,35 +61,5 @@ impl RestartGuardState {
 
     pub(crate) fn note_roster(&self, node: usize, copy: RosterCopy) {
         self.state().verdicts.record_roster(node, copy);
-    }
-
-    /// Returns findings about conflicting or unfinished node set changes that the rosters show.
-    pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<Finding> {
-        let seen = known_states(nodes);
-        let verdicts = &self.state().verdicts;
-        let fleet = verdicts.judgement(&seen).agreed.ours.fleet;
-        let list = verdicts.list(&seen);
-        let mut findings = Vec::new();
-
-        if let Some((number, servers)) = membership::overfull_set(fleet, &list) {
-            let what = format!(
-                "node set {number} has more servers than it has nodes ({}): two changes have opened it, and \
-                 clients with different lists do not exclude each other",
-                servers.join(", ")
-            );
-            let advice = "stop the clients of one list, and then finish the other change";
-            findings.push(Code::NodeSetConflict.error(what).with_advice(advice));
-        }
-
-        if let Some((number, members)) = membership::pending_plan(fleet, &list) {
-            let addresses = members.addresses().join(", ");
-            let what = format!(
-                "a pending change, which would create node set {number} ({addresses}), blocks all other changes"
-            );
-            let advice = "if it was interrupted, repeat it, or delete its plan with --abandon";
-            findings.push(Code::PendingChange.note(what).with_advice(advice));
-        }
-
-        findings
     }
 }

@@ -3,7 +3,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::backend::redis::codec::failure::verbatim;
+use crate::backend::redis::session::preflight::aof;
+use crate::backend::redis::session::preflight::default_user::must_examine_default_user;
 use crate::backend::redis::session::preflight::settings::Settings;
+use crate::backend::redis::session::preflight::settings::setting;
 use crate::backend::redis::tests::recorded::RECORDINGS;
 use crate::node::Severity;
 

@@ -1,11 +1,15 @@
-//! Computes the new marker for a [`MarkRequest`]. Shared by all backends whose servers store a
-//! marker.
+//! Computes the new marker for a [`MarkRequest`], on every store that keeps one.
 
 use std::time::Duration;
 
-use super::marker_text::{self, Text};
-use crate::id::micros;
-use crate::node::{Incarnation, Mark, MarkRequest, NodeSetConfig};
+use crate::id::{Incarnation, Mark, MarkRequest, Marker, NodeSetConfig, micros};
+
+/// A marker, and the start of its quarantine in microseconds on the server's clock.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredMarker {
+    pub(crate) marker: Marker,
+    pub(crate) born: u64,
+}
 
 /// When the quarantine in a new marker starts and ends.
 #[derive(Clone, Copy)]
@@ -26,15 +30,15 @@ pub(crate) struct NewMarker<'a> {
     pub(crate) not_before: Option<u64>,
 }
 
-/// Applies `request` to the stored marker `text`. Returns `None` if nothing changes.
+/// Applies `request` to the `stored` marker. Returns `None` if nothing changes.
 ///
 /// `past` is subtracted from the length of a new quarantine. It is zero, or the server's uptime if
 /// the `quarantine_from_marker` safeguard is off.
-pub(crate) fn changed<'a>(
-    request: &'a MarkRequest,
-    text: Option<&Text>,
+pub(crate) fn changed(
+    request: &MarkRequest,
+    stored: Option<StoredMarker>,
     past: Duration,
-) -> Option<NewMarker<'a>> {
+) -> Option<NewMarker<'_>> {
     let config = &request.node_set;
 
     match request.mark {
@@ -42,70 +46,74 @@ pub(crate) fn changed<'a>(
             let times = QuarantineTimes::FromNow(lasts.saturating_sub(past));
             Some(NewMarker { incarnation, config, times, floor: None, not_before: None })
         }
-        Mark::Join => join(text?, config),
-        Mark::Admit { floor } => admit(text?, config, floor),
-        Mark::AdmitProvisionally { floor, after } => admit_provisionally(text?, config, floor, after),
-        Mark::Init { incarnation, floor } => init(request, text, incarnation, floor),
-        Mark::Raise { floor } => Some(raise(text?, config, floor)),
+        Mark::Join => join(stored?, config),
+        Mark::Admit { floor } => admit(stored?, config, floor),
+        Mark::AdmitProvisionally { floor, after } => admit_provisionally(stored?, config, floor, after),
+        Mark::Init { incarnation, floor } => init(request, stored, incarnation, floor),
+        Mark::Raise { floor } => Some(raise(stored?, config, floor)),
     }
 }
 
 /// Changes the node set, which is allowed only in quarantine.
-fn join<'a>(text: &Text, config: &'a NodeSetConfig) -> Option<NewMarker<'a>> {
-    if !is_quarantined(text) {
+fn join<'a>(stored: StoredMarker, config: &'a NodeSetConfig) -> Option<NewMarker<'a>> {
+    if !is_quarantined(stored) {
         return None;
     }
 
-    Some(with_config(text, config))
+    Some(with_config(stored, config))
 }
 
 /// Ends a quarantine once its time is over, or makes a provisional floor final.
-fn admit<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> Option<NewMarker<'a>> {
-    if text.marker.provisional {
+fn admit<'a>(stored: StoredMarker, config: &'a NodeSetConfig, floor: u64) -> Option<NewMarker<'a>> {
+    if stored.marker.provisional {
         // The provisional admission overwrote the quarantine's end time. That time is long past, so
         // the start time can stand in for it.
-        let times = QuarantineTimes::Fixed { start: text.born, end: text.born };
-        let floor = text.marker.floor.max(Some(floor));
-        return Some(NewMarker { times, floor, ..with_config(text, config) });
+        let times = QuarantineTimes::Fixed { start: stored.born, end: stored.born };
+        let floor = stored.marker.floor.max(Some(floor));
+        return Some(NewMarker { times, floor, ..with_config(stored, config) });
     }
 
-    if !is_quarantined(text) {
+    if !is_quarantined(stored) {
         return None;
     }
 
-    Some(NewMarker { floor: Some(floor), not_before: Some(text.marker.until), ..with_config(text, config) })
+    Some(NewMarker {
+        floor: Some(floor),
+        not_before: Some(stored.marker.until),
+        ..with_config(stored, config)
+    })
 }
 
 /// Ends a quarantine with a provisional floor, no earlier than `after` past the quarantine's end
 /// time.
 fn admit_provisionally<'a>(
-    text: &Text,
+    stored: StoredMarker,
     config: &'a NodeSetConfig,
     floor: u64,
     after: Duration,
 ) -> Option<NewMarker<'a>> {
-    if !is_quarantined(text) {
+    if !is_quarantined(stored) {
         return None;
     }
 
     let after = micros(after);
     Some(NewMarker {
-        times: QuarantineTimes::Fixed { start: text.born, end: marker_text::PROVISIONAL },
+        times: QuarantineTimes::Fixed { start: stored.born, end: Marker::PROVISIONAL },
         floor: Some(floor),
-        not_before: Some(text.marker.until.saturating_add(after)),
-        ..with_config(text, config)
+        not_before: Some(stored.marker.until.saturating_add(after)),
+        ..with_config(stored, config)
     })
 }
 
 /// Admits a node at once, unless another client has initialised it first.
 fn init<'a>(
     request: &'a MarkRequest,
-    text: Option<&Text>,
+    stored: Option<StoredMarker>,
     mut incarnation: Incarnation,
     mut floor: u64,
 ) -> Option<NewMarker<'a>> {
-    if let Some(Text { marker, .. }) = text {
-        if request.has_lost_to(marker) {
+    if let Some(StoredMarker { marker, .. }) = stored {
+        if request.has_lost_to(&marker) {
             return None;
         }
 
@@ -125,31 +133,31 @@ fn init<'a>(
 
 /// Raises the floor. A quarantined node does not get a floor, because storing one would admit the
 /// node.
-fn raise<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> NewMarker<'a> {
-    let floor = text.marker.floor.map(|old| old.max(floor));
-    NewMarker { floor, ..with_config(text, config) }
+fn raise<'a>(stored: StoredMarker, config: &'a NodeSetConfig, floor: u64) -> NewMarker<'a> {
+    let floor = stored.marker.floor.map(|old| old.max(floor));
+    NewMarker { floor, ..with_config(stored, config) }
 }
 
 /// A quarantine lasts until a floor is stored, even if its time is over.
-fn is_quarantined(text: &Text) -> bool {
-    text.marker.floor.is_none()
+fn is_quarantined(stored: StoredMarker) -> bool {
+    stored.marker.floor.is_none()
 }
 
 /// The stored marker with this configuration, and no other change.
-fn with_config<'a>(text: &Text, config: &'a NodeSetConfig) -> NewMarker<'a> {
+fn with_config<'a>(stored: StoredMarker, config: &'a NodeSetConfig) -> NewMarker<'a> {
     NewMarker {
-        incarnation: text.marker.incarnation,
+        incarnation: stored.marker.incarnation,
         config,
-        times: QuarantineTimes::Fixed { start: text.born, end: text.marker.until },
-        floor: text.marker.floor,
+        times: QuarantineTimes::Fixed { start: stored.born, end: stored.marker.until },
+        floor: stored.marker.floor,
         not_before: None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::marker_text::{self, parse};
     use super::*;
+    use crate::backend::marker::marker_text::{self, Text, parse};
 
     const MAX_TTL: Duration = Duration::from_secs(30);
     const UNTIL: u64 = 1_700_000_030_302_000;
@@ -167,7 +175,7 @@ mod tests {
     /// time at which it may be written.
     fn after(text: &Text, mark: Mark) -> Option<(Text, Option<u64>)> {
         let request = MarkRequest::new(config(), mark);
-        let new = changed(&request, Some(text), Duration::ZERO)?;
+        let new = changed(&request, Some(text.stored()), Duration::ZERO)?;
         let QuarantineTimes::Fixed { start: born, end: until } = new.times else {
             panic!("the change starts a new quarantine")
         };
@@ -219,7 +227,7 @@ mod tests {
         for floor in [6, 8] {
             for mark in [Mark::Admit { floor }, Mark::Raise { floor }, Mark::Init { incarnation, floor }] {
                 let request = MarkRequest::new(config(), mark);
-                let new = changed(&request, Some(&stored), Duration::ZERO).unwrap();
+                let new = changed(&request, Some(stored.stored()), Duration::ZERO).unwrap();
                 assert_eq!(new.floor, Some(floor.max(7)), "{mark:?}");
                 assert_eq!(new.incarnation, stored.marker.incarnation, "{mark:?}");
             }
@@ -232,6 +240,6 @@ mod tests {
         let init = Mark::Init { incarnation: Incarnation::new(1), floor: 0 };
         let request = MarkRequest::new(NodeSetConfig { fleet: 1, ..config() }, init);
 
-        assert!(changed(&request, Some(&founded), Duration::ZERO).is_none());
+        assert!(changed(&request, Some(founded.stored()), Duration::ZERO).is_none());
     }
 }

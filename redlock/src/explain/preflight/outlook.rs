@@ -11,7 +11,7 @@ pub(crate) struct Outlook {
 }
 
 impl Outlook {
-    pub(super) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
+    pub(crate) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
         let Ok((_, examination)) = &node.reply else { return Self::default() };
 
         // If one of the node's servers did not reply, keep only the forecasts that raise a warning.

@@ -1,14 +1,18 @@
-//! Judges the nodes, each by itself and all of them together. Pure code without I/O.
+//! Describes the nodes, each by itself and all of them together.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, Severity, offsets};
+use crate::engine::fleet::voting::examine::{hazard_of, is_away};
 use crate::engine::fleet::voting::rejection;
+use crate::engine::fleet::voting::restart_guard::{RestartGuardState, known_states};
 use crate::engine::settings::fast_round_trip;
 use crate::node::{
-    ClockReading, Code, Detail, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine,
+    ClockReading, Code, Detail, Examination, Identity, Level, Node, NodeError, NodeErrorKind, is_this_machine,
 };
+use crate::protocol::safety::assess::Hazard;
+use crate::protocol::safety::membership;
 
 /// All findings: first those about the nodes together, then those of each node.
 pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
@@ -64,10 +68,8 @@ fn uncertain_clock() -> Finding {
 
 /// Replaces the general advice with the backend's own, if it has any for this finding.
 fn with_own_advice(node: &ExaminedNode, finding: Finding) -> Finding {
-    let Ok((_, Examination { advise: Some(advise), .. })) = &node.reply else { return finding };
-
-    match advise(&finding) {
-        Some(advice) => finding.with_advice(advice),
+    match node.examination() {
+        Some(examination) => examination.with_own_advice(finding),
         None => finding,
     }
 }
@@ -76,11 +78,11 @@ fn with_own_advice(node: &ExaminedNode, finding: Finding) -> Finding {
 fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Criteria) -> Vec<Finding> {
     let examination = match &node.reply {
         Ok((_, examination)) => examination,
-        Err(error) => return vec![judge_failure(error)],
+        Err(error) => return vec![describe_failure(error)],
     };
 
     let found = examination.findings.iter();
-    let mut findings: Vec<_> = found.map(|found| apply_settings(found, &node.address, criteria)).collect();
+    let mut findings: Vec<_> = found.map(|found| with_verdict(found, node)).collect();
     // Passed checks are findings too. So an empty list means that nothing is known.
     if findings.is_empty() {
         findings.push(
@@ -97,23 +99,20 @@ fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Cr
     findings
 }
 
-/// Adjusts the findings whose severity depends on the client's settings.
-fn apply_settings(found: &Finding, node: &Arc<str>, criteria: Criteria) -> Finding {
-    if criteria.allow_eviction && found.is(Code::Eviction) && found.severity() == Severity::Error {
-        return allowed_eviction(found);
+/// Adapts a store's finding to the verdict on its hazard, which depends on the client's settings.
+fn with_verdict(found: &Finding, node: &ExaminedNode) -> Finding {
+    let Some(hazard) = hazard_of(found) else { return found.clone() };
+    if !node.fitness.is_refused_for(hazard) {
+        return if hazard == Hazard::Eviction { allowed_eviction(found) } else { found.clone() };
     }
 
-    if let Detail::MissingId(field) = found.detail
-        && criteria.quorum.nodes() > 1
-    {
-        let detail = format!(
-            "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
-             nodes; use it as the only node, or replace it"
-        );
-        return Finding::unusable(NodeError::not_applied(node, NodeErrorKind::Unsupported, detail));
-    }
-
-    found.clone()
+    let Detail::MissingId(field) = found.detail else { return found.clone().costing_the_vote() };
+    let detail = format!(
+        "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
+         nodes; use it as the only node, or replace it"
+    );
+    Finding::unusable(NodeError::not_applied(&node.address, NodeErrorKind::Unsupported, detail))
+        .costing_the_vote()
 }
 
 /// The warning that replaces an error about eviction if the client accepts lost locks.
@@ -132,15 +131,12 @@ fn allowed_eviction(error: &Finding) -> Finding {
         .with_detail(error.detail.clone())
 }
 
-/// A node is unreachable if its error is transient, and otherwise unusable.
-fn judge_failure(error: &NodeError) -> Finding {
-    let error = error.clone();
-    match error.kind {
-        // The probe found a replica. Waiting does not turn it into a master.
-        NodeErrorKind::ReadOnly => Finding::unusable(error),
-        kind if kind.is_transient() => Finding::unreachable(error),
-        _ => Finding::unusable(error),
+fn describe_failure(error: &NodeError) -> Finding {
+    if is_away(error) {
+        return Finding::unreachable(error.clone());
     }
+
+    Finding::unusable(error.clone()).costing_the_vote()
 }
 
 /// The findings that concern several nodes, or their number.
@@ -361,5 +357,35 @@ fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<Finding>
     Some(if median > timeout { slow.blocking(NodeErrorKind::Timeout) } else { slow })
 }
 
+/// Returns findings about conflicting or unfinished node set changes that the rosters show.
+pub(crate) fn roster_findings(restart_guard: &RestartGuardState, nodes: &[Arc<dyn Node>]) -> Vec<Finding> {
+    let seen = known_states(nodes);
+    let verdicts = &restart_guard.state().verdicts;
+    let fleet = verdicts.judgement(&seen).agreed.ours.fleet;
+    let list = verdicts.list(&seen);
+    let mut findings = Vec::new();
+
+    if let Some((number, servers)) = membership::overfull_set(fleet, &list) {
+        let what = format!(
+            "node set {number} has more servers than it has nodes ({}): two changes have opened it, and \
+                 clients with different lists do not exclude each other",
+            servers.join(", ")
+        );
+        let advice = "stop the clients of one list, and then finish the other change";
+        findings.push(Code::NodeSetConflict.error(what).with_advice(advice));
+    }
+
+    if let Some((number, members)) = membership::pending_plan(fleet, &list) {
+        let addresses = members.addresses().join(", ");
+        let what = format!(
+            "a pending change, which would create node set {number} ({addresses}), blocks all other changes"
+        );
+        let advice = "if it was interrupted, repeat it, or delete its plan with --abandon";
+        findings.push(Code::PendingChange.note(what).with_advice(advice));
+    }
+
+    findings
+}
+
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -70,13 +70,8 @@ impl Prediction {
 
 /// Predicts the cost of restarting this node, from its kind of store, its settings and the client's
 /// settings.
-pub(super) fn cost(
-    node: &ExaminedNode,
-    durability: Durability,
-    status: MemoryStatus,
-    criteria: Criteria,
-) -> RestartCost {
-    let Prediction { effect, reason, advice } = predict(node, durability, status, criteria);
+pub(super) fn cost(node: &ExaminedNode, criteria: Criteria) -> RestartCost {
+    let Prediction { effect, reason, advice } = predict(node, criteria);
     RestartCost { node: Arc::clone(&node.address), effect, reason, advice, loses_periods: lacks_aof(node) }
 }
 
@@ -85,13 +80,8 @@ fn lacks_aof(node: &ExaminedNode) -> bool {
     examination.findings.iter().any(|found| matches!(found.detail, Detail::Forgets { has_aof: false, .. }))
 }
 
-fn predict(
-    node: &ExaminedNode,
-    durability: Durability,
-    status: MemoryStatus,
-    criteria: Criteria,
-) -> Prediction {
-    if durability == Durability::Durable {
+fn predict(node: &ExaminedNode, criteria: Criteria) -> Prediction {
+    if node.durability == Durability::Durable {
         return with_durable_store(node);
     }
 
@@ -103,7 +93,7 @@ fn predict(
         return Prediction::new(RestartEffect::Nothing, reason);
     }
 
-    if status == MemoryStatus::Unguarded {
+    if node.status == MemoryStatus::Unguarded {
         return without_guard(examination, criteria);
     }
     with_guard(examination, criteria)

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::{ExaminedNode, Finding, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::engine::fleet::start;
-use crate::id::Incarnation;
 use crate::node::{Code, Detail, Effect, IdStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
@@ -32,19 +31,15 @@ pub struct Report {
     start_error: Option<String>,
     restart_costs: Vec<RestartCost>,
     absent_members: Vec<NodeError>,
-    /// The examined processes of each node.
-    processes: Vec<Vec<Incarnation>>,
 }
 
 impl Report {
     pub(super) fn new(quorum: Quorum, examined: &[ExaminedNode], findings: Vec<Finding>) -> Self {
         let mut absent_members = Vec::new();
         let mut obstacles = Vec::new();
-        let mut processes = vec![Vec::new(); examined.len()];
-        for (index, ExaminedNode { address, reply, .. }) in examined.iter().enumerate() {
+        for ExaminedNode { address, reply, .. } in examined {
             let Ok((identity, examination)) = reply else { continue };
 
-            processes[index].clone_from(&examination.processes);
             if identity.id_status == Some(IdStatus::Missing) {
                 let kind = ObstacleKind::Unmarked { forgot: false };
                 obstacles.push(Obstacle { node: Arc::clone(address), kind });
@@ -67,7 +62,6 @@ impl Report {
             start_error: None,
             restart_costs: Vec::new(),
             absent_members,
-            processes,
         }
     }
 
@@ -99,27 +93,9 @@ impl Report {
         &self.absent_members
     }
 
-    /// The examined processes of this node. `None` if it did not report any.
-    pub(crate) fn processes(&self, address: &str) -> Option<&[Incarnation]> {
-        let node = self.nodes.iter().position(|node| **node == *address)?;
-        let processes = &self.processes[node];
-        if processes.is_empty() { None } else { Some(processes) }
-    }
-
     /// Whether this node has reported its settings.
     pub(crate) fn is_examined(&self, address: &str) -> bool {
         !self.of_node(address).any(|finding| matches!(finding.detail, Detail::Failure(_)))
-    }
-
-    /// Whether every server of this node has reported its settings.
-    pub(crate) fn is_fully_examined(&self, address: &str) -> bool {
-        self.is_examined(address) && !self.absent_members.iter().any(|error| *error.node == *address)
-    }
-
-    /// The error that this node evicts locks. There is none if the client allows eviction.
-    pub(crate) fn eviction(&self, address: &str) -> Option<&Finding> {
-        self.of_node(address)
-            .find(|finding| finding.is(Code::Eviction) && finding.severity() == Severity::Error)
     }
 
     /// The findings about this node.
@@ -193,52 +169,33 @@ impl Report {
         self.findings.iter().map(Finding::severity).max().unwrap_or(Severity::Good)
     }
 
-    /// The findings that keep servers from voting, the worst first: errors, and in strict mode
-    /// warnings too. Unreachable nodes are handled elsewhere. Outside of strict mode, nodes that
-    /// refuse writes are tolerated while the others are a quorum.
+    /// The findings that keep servers from voting, the worst first. In strict mode, these are all
+    /// errors and warnings that call for a change of settings.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
-        let severities: &[Severity] =
-            if strict { &[Severity::Error, Severity::Warning] } else { &[Severity::Error] };
-
-        let mut refused = Vec::new();
-        for finding in severities.iter().flat_map(|&severity| self.of(severity)) {
-            let is_tolerated = finding.is_tolerated || (!strict && self.is_outvoted(finding));
-            if is_configuration_problem(finding) && !is_tolerated {
-                refused.push(finding.clone());
-            }
-        }
-        refused
+        let problems = self.of(Severity::Error).chain(self.of(Severity::Warning));
+        let is_refused = |found: &&Finding| {
+            found.costs_the_vote || (strict && is_configuration_problem(found) && !found.is_tolerated)
+        };
+        problems.filter(is_refused).cloned().collect()
     }
 
-    /// Whether a client may start despite these [`refused`](Self::refused) findings: each only costs
-    /// its node's vote, and the nodes without an error can form a quorum.
-    pub(crate) fn allows_start_despite(&self, refused: &[Finding]) -> bool {
-        let has_error = |node: &str| self.of_node(node).any(|found| found.severity() == Severity::Error);
-        let lost_votes = self.nodes.iter().filter(|node| has_error(node)).count();
-
-        refused.iter().all(only_costs_a_vote) && !self.quorum.blocked_by(lost_votes)
+    /// The [`refused`](Self::refused) findings about one node, on one line.
+    pub(crate) fn objection(&self, node: &str, strict: bool) -> Option<String> {
+        let mut refused = self.refused(strict);
+        refused.retain(|finding| finding.node.as_deref() == Some(node));
+        (!refused.is_empty()).then(|| OneLine(&refused).to_string())
     }
 
     /// Adds an obstacle for each node whose settings cost it its vote with a new client.
     pub(crate) fn without_refused_votes(mut self) -> Self {
         for finding in self.refused(false) {
             let Some(node) = &finding.node else { continue };
-            if only_costs_a_vote(&finding) && finding.error().is_none() {
+            if finding.error().is_none() {
                 let detail = finding.to_string_without_node();
                 self.add_unfit(&NodeError::not_applied(node, NodeErrorKind::Unsupported, detail));
             }
         }
         self
-    }
-
-    /// Whether the finding is about a node that refuses writes, and enough other nodes are left.
-    fn is_outvoted(&self, finding: &Finding) -> bool {
-        if !refuses_writes(finding) {
-            return false;
-        }
-
-        let lost_votes = self.findings.iter().filter(|found| refuses_writes(found)).count();
-        !self.quorum.blocked_by(lost_votes)
     }
 
     /// Logs each warning once, with the nodes that it concerns. Also logs errors that did not make
@@ -326,13 +283,6 @@ fn measured_time(finding: &Finding) -> Option<Duration> {
 
 fn is_passed_clock(finding: &Finding, node: &str) -> bool {
     finding.is(Code::ClockAgrees) && finding.node.as_deref() == Some(node)
-}
-
-/// Whether the finding's node is no worse than one that is down. Addresses that lead to the wrong
-/// servers are worse, because other clients may count their votes.
-fn only_costs_a_vote(finding: &Finding) -> bool {
-    let is_misdirected = finding.is(Code::SeveralStores) || finding.is(Code::WrongServer);
-    finding.node.is_some() && !is_misdirected && finding.error().as_ref().is_none_or(start::only_costs_a_vote)
 }
 
 /// Whether a node has no vote because of its settings, its kind or a missing permission.

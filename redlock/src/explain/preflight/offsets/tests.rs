@@ -19,9 +19,8 @@ fn node(least: i64, most: i64, taken: Instant) -> ExaminedNode {
     let examination =
         Examination { clock: Some(ClockReading { least, most, taken }), ..Examination::default() };
     ExaminedNode {
-        address: "node".into(),
         has_settable_clock: true,
-        reply: Ok((Identity::default(), examination)),
+        ..findings::tests::examined("node", Ok((Identity::default(), examination)))
     }
 }
 

@@ -1,9 +1,9 @@
-//! Formats the judgement for people. Nodes with the same problem are grouped.
+//! Explains why a quorum of nodes would not grant. Nodes with the same problem are grouped.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::{NodeSnapshot, Obstacle, ObstacleKind, Readiness, Usage};
+use crate::engine::fleet::readiness::{NodeSnapshot, Obstacle, ObstacleKind, Readiness, Usage};
 use crate::node::{Cause, MemoryStatus, NodeErrorKind};
 
 impl fmt::Display for Readiness {

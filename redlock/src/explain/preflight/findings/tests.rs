@@ -1,7 +1,8 @@
 use super::super::Report;
 use super::*;
 use crate::id::{Instant, Ttl};
-use crate::node::Severity;
+use crate::node::{Durability, MemoryStatus, Severity};
+use crate::protocol::safety::assess::Fitness;
 use crate::protocol::{DriftFactor, Quorum};
 
 /// 10 s of TTL: 102 ms are allowed for drift.
@@ -22,10 +23,20 @@ fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> 
     let (mut identity, mut examination) =
         (Identity::default(), Examination::new(vec![Code::Durable.good("writes to disk before it answers")]));
     change(&mut identity, &mut examination);
+    examined(&format!("n{number}"), Ok((identity, examination)))
+}
+
+pub(in super::super) fn examined(
+    address: &str,
+    reply: Result<(Identity, Examination), NodeError>,
+) -> ExaminedNode {
     ExaminedNode {
-        address: format!("n{number}").into(),
+        address: address.into(),
         has_settable_clock: false,
-        reply: Ok((identity, examination)),
+        durability: Durability::Configurable,
+        status: MemoryStatus::Unguarded,
+        reply,
+        fitness: Fitness::Votes,
     }
 }
 
@@ -144,8 +155,8 @@ fn transient_failure_is_a_warning() {
         (Protocol, Severity::Error),
     ] {
         let error = NodeError::without_effect(&"n0".into(), kind, "its reason");
-        assert_eq!(judge_failure(&error).severity(), severity, "{kind:?}");
-        let examined = [ExaminedNode { address: "n0".into(), has_settable_clock: false, reply: Err(error) }];
+        assert_eq!(describe_failure(&error).severity(), severity, "{kind:?}");
+        let examined = [examined("n0", Err(error))];
         assert!(found(&examined, severity).iter().any(|text| text.starts_with("n0: its reason")));
     }
 }
@@ -165,7 +176,7 @@ fn control_characters_from_nodes_are_escaped() {
             examination.eviction_policy = Some(evil.clone());
             identity.version = Some(evil.clone());
         }),
-        ExaminedNode { address: "n1".into(), has_settable_clock: false, reply: Err(error) },
+        examined("n1", Err(error)),
         node(2, |identity, _| identity.version = Some("7".to_owned())),
     ];
 
