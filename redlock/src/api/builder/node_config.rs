@@ -171,7 +171,7 @@ impl NodeConfig {
 
     /// The two URL schemes for this kind of store: without TLS, and with TLS.
     pub(super) fn schemes(&self) -> Option<(&'static str, &'static str)> {
-        self.server().filter(|_| !self.is_socket()).map(|server| server.kind.schemes)
+        Some(self.server_on_network()?.kind.schemes)
     }
 
     /// Whether the store accepts a password without a user name.
@@ -273,7 +273,11 @@ impl NodeConfig {
 
     /// The servers that the settings name.
     pub(super) fn endpoints(&self) -> &[Endpoint] {
-        self.server().filter(|_| !self.is_socket()).map_or(&[], |server| &server.endpoints)
+        self.server_on_network().map_or(&[], |server| &server.endpoints)
+    }
+
+    fn server_on_network(&self) -> Option<&ServerConfig> {
+        if self.is_socket() { None } else { self.server() }
     }
 
     /// Starts the node. A Redis node connects only when it is probed. `index` is the node's

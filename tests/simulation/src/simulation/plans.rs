@@ -131,6 +131,10 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed % 31 > 14 && of(seed).name == mixed::PLAN.name && setting.does(Operation::Revoke) {
         setting.features.push(Feature::ForceRevoke);
     }
+    let has_right_clocks = setting.wrong_clocks.is_empty() && !setting.suffers(Trouble::StepTogether);
+    if setting.has(Feature::ForceRevoke) && setting.has(Feature::LongDelays) && has_right_clocks {
+        setting.features.push(Feature::MonotonicClocks);
+    }
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
     }

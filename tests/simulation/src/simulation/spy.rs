@@ -8,8 +8,8 @@ use futures::future::{Either, select};
 use redlock::env::Env as _;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation, Inspection,
-    MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Incarnation,
+    Inspection, MarkRequest, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest,
     PeriodRecord, PeriodRequest, PeriodScope, QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply,
     RevokeRequest, Watch,
 };
@@ -75,6 +75,7 @@ pub(crate) struct Spy {
     /// stays known.
     forgets_marker: bool,
     reports_reconnects: bool,
+    has_settable_clock: bool,
     /// Whether it lists no locks, which forces an `init` at once. After the wait for a refusal, the
     /// holder would have restored its keys.
     hides_locks: bool,
@@ -108,6 +109,7 @@ impl Spy {
             seen_servers: Mutex::default(),
             forgets_marker: world.setting.suffers(Trouble::Forget),
             reports_reconnects: world.setting.has(Feature::Reconnects),
+            has_settable_clock: !world.setting.has(Feature::MonotonicClocks),
             hides_locks: process.is_none() && world.forces_init,
             reconnected_at: Mutex::default(),
         })
@@ -210,6 +212,12 @@ macro_rules! reported {
 impl NodeWrapper for Spy {
     fn inner(&self) -> &Arc<dyn Node> {
         self.address.server()
+    }
+
+    fn abilities(&self) -> Abilities {
+        let mut abilities = self.inner().abilities();
+        abilities.settable_clock = self.has_settable_clock;
+        abilities
     }
 
     fn forward<T: Send + 'static>(

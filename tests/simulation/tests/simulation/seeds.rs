@@ -115,7 +115,7 @@ fn retried_jobs_keep_all_invariants() {
 #[test]
 fn forced_revocations_keep_all_invariants() {
     // Not every seed completes a forced revocation, so begin with one that does.
-    let seeds = [20].into_iter().chain(simulation::seeds_with("mixed", &["ForceRevoke"]));
+    let seeds = [20].into_iter().chain(simulation::seeds_with("mixed", &["ForceRevoke", "MonotonicClocks"]));
     assert_runs_pass_and_reach(seeds, "a forced revocation completed");
 }
 

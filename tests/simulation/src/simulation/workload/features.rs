@@ -80,6 +80,8 @@ pub(crate) enum Feature {
     RetryFailed,
     /// Most revocations are forced.
     ForceRevoke,
+    /// The nodes declare that their clocks cannot be set, so the age of a key can end a forced wait.
+    MonotonicClocks,
     /// Candidates have priorities.
     Priorities,
     TakeoverDelay,
