@@ -1,19 +1,20 @@
 //! Tools for tests, never for production: real servers on this machine, a virtual environment, and
 //! fault injection. The servers need Linux or macOS.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "servers run in real time")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests run in real time")]
 
 pub mod conformance;
 pub mod faulty;
 pub mod lease;
 pub mod pure;
 mod real_env;
-#[cfg(unix)]
-pub mod servers;
 pub mod session;
 mod tokio_env;
 pub mod virtual_env;
 
 pub use real_env::real_env;
+#[cfg(unix)]
+#[doc(inline)]
+pub use redlock_test_servers as servers;
 pub use tokio_env::tokio_env;
 
 /// The owner token that the nodes store for this lock. If a lock is handed over within a process,
@@ -49,4 +50,21 @@ pub fn was_forced_to_end(held: &crate::Held) -> bool {
     use crate::protocol::safety::stop::Verdict;
 
     held.holds.iter().any(|hold| hold.work(|work, _| matches!(work.verdict(), Some(Verdict::Forced(_)))))
+}
+
+#[cfg(all(test, unix, feature = "redis"))]
+mod tests {
+    use super::servers::RedisServer;
+    use crate::backend::redis::RedisConfig;
+
+    #[test]
+    fn test_servers_grant_exactly_the_documented_permissions() {
+        let config = RedisConfig::new("localhost").restart_guard(true);
+        let (plain, durable) = (RedisServer::options(), RedisServer::options().persistent());
+
+        for (options, config) in [(plain, config.clone()), (durable, config.trust_aof(true))] {
+            let documented = options.clone().rights(config.acl_rule() + " +scan");
+            assert_eq!(format!("{options:?}"), format!("{documented:?}"));
+        }
+    }
 }

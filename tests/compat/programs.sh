@@ -14,7 +14,7 @@ repository=$PWD workspace=$CARGO_TARGET_DIR/compat/workspace
 create_workspace() {
     rm -rf "$workspace"
     mkdir -p "$workspace/released"
-    ln -s "$repository"/{redlock,redlock-cli,tests} "$workspace"
+    ln -s "$repository"/{redlock,redlock-cli,redlock-test-servers,tests} "$workspace"
     cp Cargo.lock "$workspace"
     sed 's|^    "examples|    "released/examples|' Cargo.toml >"$workspace/Cargo.toml"
 

@@ -6,7 +6,7 @@
 //! can lead back here. There is no allocation and no lock: servers ask for the time in
 //! constructors, in signal handlers, and in allocators.
 //!
-//! `redlock/src/testing/servers/clock.rs` writes the file; both must agree on its layout.
+//! `redlock-test-servers/src/clock.rs` writes the file; both must agree on its layout.
 //! `tests/kit/build.rs` compiles this.
 
 #![no_std]

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::EtcdOptions;
 use super::operator::texts;
-use crate::testing::servers::home::{Home, impl_process_control};
-use crate::testing::servers::{ServerError, program};
+use crate::home::{Home, impl_process_control};
+use crate::{ServerError, program};
 
 /// How long a member may take to get ready. It is long because the machine may be busy with other
 /// tests.

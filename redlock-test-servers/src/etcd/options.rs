@@ -1,7 +1,7 @@
 //! Options to start an etcd ensemble.
 
 use super::EtcdEnsemble;
-use crate::testing::servers::{ServerError, TlsFiles, port};
+use crate::{ServerError, TlsFiles, port};
 
 /// Options to start an [`EtcdEnsemble`]; see [`EtcdEnsemble::options`].
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::testing::servers::lock_user;
+use crate::lock_user;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const CREATE: i32 = 1;

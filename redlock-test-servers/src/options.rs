@@ -63,7 +63,7 @@ impl RedisOptions {
     pub fn persistent(mut self) -> Self {
         self.persistent = true;
         if !self.has_custom_permissions {
-            self.permissions = lock_user::documented_permissions(true);
+            self.permissions = Some(lock_user::documented_permissions(true));
         }
         self
     }
@@ -134,7 +134,7 @@ impl RedisOptions {
             tls: None,
             sentinel: None,
             clock_shim: None,
-            permissions: lock_user::documented_permissions(false),
+            permissions: Some(lock_user::documented_permissions(false)),
             has_custom_permissions: false,
             lock_password: None,
             args: Vec::new(),

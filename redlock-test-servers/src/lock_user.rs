@@ -6,17 +6,15 @@ use std::io;
 
 pub(super) const NAME: &str = "locker";
 
-/// The default permissions of this user. Periodic jobs on several servers need `+scan`.
-#[cfg(feature = "redis")]
-pub(super) fn documented_permissions(trust_aof: bool) -> Option<String> {
-    let config = crate::backend::redis::RedisConfig::new("localhost");
-    Some(config.restart_guard(true).trust_aof(trust_aof).acl_rule() + " +scan")
-}
+/// What `RedisConfig::acl_rule` returns for the default prefix with the restart guard. A test of the
+/// library compares the two.
+const RULE: &str = "~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha \
+    +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello";
 
-/// Without the Redis backend there is no such user.
-#[cfg(not(feature = "redis"))]
-pub(super) fn documented_permissions(_trust_aof: bool) -> Option<String> {
-    None
+/// The default permissions of this user. Periodic jobs on several servers need `+scan`.
+pub(super) fn documented_permissions(trust_aof: bool) -> String {
+    let for_aof = if trust_aof { " +config|get" } else { "" };
+    format!("{RULE}{for_aof} +scan")
 }
 
 /// 160 random bits, in characters that need no escaping in a URL.

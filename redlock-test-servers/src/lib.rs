@@ -14,6 +14,7 @@
 //! [`RedisServer::admin_url`] is the default user, who may do everything.
 //!
 //! ```no_run
+//! # mod redlock { pub mod testing { pub use redlock_test_servers as servers; } }
 //! use redlock::testing::servers::{RedisFleet, ServerError};
 //!
 //! # fn main() -> Result<(), ServerError> {
@@ -33,6 +34,7 @@ mod fleet;
 mod home;
 mod lock_user;
 mod memcached;
+mod mutex;
 mod options;
 mod port;
 mod postgres;

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::env::lock;
+use crate::mutex::lock;
 
 /// A change of a server's wall clock; see
 /// [`RedisServer::step_clock`](super::RedisServer::step_clock).

@@ -16,7 +16,7 @@ use super::{ServerError, error::eventually, home::failed, lock_user, port};
 /// Heartbeats take 50 ms and elections 500 ms, so that a failover is fast. The shortest lease is
 /// therefore one second.
 ///
-/// It grants locks at once, as after [`init`](crate::LocksBuilder::init). To test a quarantine,
+/// It grants locks at once, as after `LocksBuilder::init`. To test a quarantine,
 /// delete the key `#redlock:id`.
 pub struct EtcdEnsemble {
     members: Vec<EtcdMember>,

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::ServerError;
 use super::clock::ServerClock;
 use super::process::ServerProcess;
-use crate::env::lock;
+use crate::mutex::lock;
 
 /// How many lines of a log are shown in an error.
 const LOG_LINES: usize = 15;
@@ -226,7 +226,7 @@ macro_rules! impl_process_control {
             }
 
             pub(super) fn failed(&self, action: &str, source: std::io::Error) -> ServerError {
-                crate::testing::servers::home::failed(&self.name(), action, source)
+                crate::home::failed(&self.name(), action, source)
             }
         }
 

@@ -82,8 +82,7 @@ impl RedisServer {
     }
 
     /// `redis://locker:PASSWORD@127.0.0.1:PORT`: an ACL user with the permissions that the library
-    /// needs ([`RedisOptions::rights`]) and a random password. Without the cargo feature `redis`,
-    /// and without given permissions, it equals [`admin_url`](Self::admin_url).
+    /// needs ([`RedisOptions::rights`]) and a random password.
     pub fn url(&self) -> String {
         format!("redis://{}{}", self.log_in(), self.address())
     }

@@ -117,7 +117,7 @@ fn free_port() -> Result<u16, ServerError> {
 /// A ZooKeeper ensemble for a test. Dropping it kills its members and removes their directories.
 ///
 /// The prefixes `redlock` and `due:lock` grant locks at once, as after
-/// [`init`](crate::LocksBuilder::init). Any other prefix needs that call, or waits once.
+/// `LocksBuilder::init`. Any other prefix needs that call, or waits once.
 #[derive(Debug)]
 pub struct ZooKeeperEnsemble {
     members: Vec<ZooKeeperMember>,

@@ -1,8 +1,7 @@
+use std::fmt;
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
-
-use crate::id::debug_as_message;
 
 /// A server could not be started, controlled or queried.
 #[derive(thiserror::Error)]
@@ -65,7 +64,12 @@ pub enum ServerError {
     },
 }
 
-debug_as_message!(ServerError);
+impl fmt::Debug for ServerError {
+    /// Prints the message, because Rust shows `Debug` for an error that is unwrapped.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:#}")
+    }
+}
 
 /// How long servers may take to find each other. It is long because the machine may be busy with
 /// other tests.

@@ -61,7 +61,7 @@ impl MemcachedOptions {
     }
 
     /// Gives the server its own wall clock, like
-    /// [`RedisOptions::clock_shim`](crate::testing::servers::RedisOptions::clock_shim).
+    /// [`RedisOptions::clock_shim`](crate::RedisOptions::clock_shim).
     /// [`MemcachedServer::step_clock`] changes it.
     #[must_use]
     pub fn clock_shim(mut self, shim: impl Into<PathBuf>) -> Self {

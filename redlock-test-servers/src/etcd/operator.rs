@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::EtcdEnsemble;
-use crate::testing::servers::ServerError;
+use crate::ServerError;
 
 impl EtcdEnsemble {
     /// Sends a request with administrator permissions to a running member, and returns the JSON of
