@@ -1,17 +1,15 @@
 //! Reports when the addresses of one node lead to different stores. The rule itself is in
 //! `protocol::safety::addresses`.
 
-use std::any::Any;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use futures::future::{BoxFuture, FutureExt as _, join_all};
+use futures::future::{BoxFuture, join_all};
 
 use super::dial::Dialer;
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::compact::boxed;
 use crate::env::lock;
 use crate::node::{Code, Finding, NodeErrorKind, Severity};
 use crate::protections::Protections;
@@ -89,65 +87,29 @@ impl StrayLog {
 ///
 /// `identify` opens a new connection to one resolved address of a server, and reads the identity of
 /// its store. Its result is `None` if that fails or times out.
-pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'static>(
+pub(crate) async fn compare_all<'a, T: StoreIdentity>(
     dialer: &Dialer,
     wording: &Wording,
     addresses: &'a [Endpoint],
     identify: impl Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Send + Sync + 'a,
 ) -> Vec<Finding> {
-    let identify =
-        move |address, target| boxed(identify(address, target).map(|store| store.map(AnyStore::of)));
-    compare_stores(dialer, wording, addresses, &identify).await
-}
-
-type Identify<'a> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<AnyStore>> + Sync + 'a;
-
-/// The identity of a store of any kind, so that the check is compiled only once.
-struct AnyStore {
-    identity: Box<dyn Any + Send>,
-    are_same: fn(&dyn Any, &dyn Any) -> bool,
-}
-
-impl AnyStore {
-    fn of<T: StoreIdentity + Send + 'static>(identity: T) -> Self {
-        let are_same = |one: &dyn Any, other: &dyn Any| {
-            one.downcast_ref::<T>()
-                .zip(other.downcast_ref())
-                .is_some_and(|(one, other)| one.is_same_store(other))
-        };
-        Self { identity: Box::new(identity), are_same }
+    let findings = compare_once(dialer, wording, addresses, &identify).await;
+    if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
+        return findings;
     }
+
+    // A server that restarts between two connections looks like two stores, so repeat the check
+    // before reporting a problem.
+    compare_once(dialer, wording, addresses, &identify).await
 }
 
-impl StoreIdentity for AnyStore {
-    fn is_same_store(&self, other: &Self) -> bool {
-        (self.are_same)(&*self.identity, &*other.identity)
-    }
-}
+type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
 
-fn compare_stores<'a: 'b, 'b>(
-    dialer: &'b Dialer,
-    wording: &'b Wording,
-    addresses: &'a [Endpoint],
-    identify: &'b Identify<'a>,
-) -> BoxFuture<'b, Vec<Finding>> {
-    Box::pin(async move {
-        let findings = compare_once(dialer, wording, addresses, identify).await;
-        if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
-            return findings;
-        }
-
-        // A server that restarts between two connections looks like two stores, so repeat the check
-        // before reporting a problem.
-        compare_once(dialer, wording, addresses, identify).await
-    })
-}
-
-async fn compare_once<'a>(
+async fn compare_once<'a, T: StoreIdentity>(
     dialer: &Dialer,
     wording: &Wording,
     addresses: &'a [Endpoint],
-    identify: &Identify<'a>,
+    identify: &Identify<'a, T>,
 ) -> Vec<Finding> {
     let samples = join_all(addresses.iter().map(|address| sample(dialer, address, identify))).await;
 
@@ -173,18 +135,18 @@ async fn compare_once<'a>(
 }
 
 /// The replies on several connections to one address.
-struct Sample {
-    replies: Vec<Evidence<AnyStore>>,
+struct Sample<T> {
+    replies: Vec<Evidence<T>>,
     /// Whether a server replied on its first connection, but not on enough of the others.
     is_incomplete: bool,
 }
 
-impl Sample {
+impl<T> Sample<T> {
     const EMPTY: Self = Self { replies: Vec::new(), is_incomplete: false };
 }
 
 /// Reads the store's identity from every IP address that the host name resolves to.
-async fn sample<'a>(dialer: &Dialer, address: &'a Endpoint, identify: &Identify<'a>) -> Sample {
+async fn sample<'a, T>(dialer: &Dialer, address: &'a Endpoint, identify: &Identify<'a, T>) -> Sample<T> {
     let resolved = dialer.resolve_fresh(address).await.unwrap_or_default();
     let count = CONNECTIONS.div_ceil(resolved.len().max(1));
     let queries = resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify));
@@ -197,12 +159,12 @@ async fn sample<'a>(dialer: &Dialer, address: &'a Endpoint, identify: &Identify<
     all
 }
 
-async fn identify_repeatedly<'a>(
+async fn identify_repeatedly<'a, T>(
     address: &'a Endpoint,
     target: SocketAddr,
     count: usize,
-    identify: &Identify<'a>,
-) -> Sample {
+    identify: &Identify<'a, T>,
+) -> Sample<T> {
     // Open the first connection on its own, so that a failure means that the server is down, and
     // not that we have overloaded it.
     let Some(first) = identify(address, target).await else { return Sample::EMPTY };
