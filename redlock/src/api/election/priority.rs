@@ -1,7 +1,8 @@
 //! The order among waiting candidates.
 
-use super::Election;
+use super::{Election, Term};
 use crate::Lock;
+use crate::api::supervision::{StepDown, Verdict};
 use crate::telemetry::events;
 
 impl Election {
@@ -55,4 +56,18 @@ impl Election {
         let lock = self.lock.clone();
         if self.shared.is_demoted() { lock.priority(0) } else { lock }
     }
+}
+
+/// Whether the leader was healthy, and has either handed over or stepped down on request. Only
+/// such a candidate keeps its priority.
+pub(super) fn has_ended_well(term: &Term, is_handover: bool) -> bool {
+    if !term.is_valid() || std::thread::panicking() {
+        return false;
+    }
+
+    let is_handover = is_handover && !term.is_interrupted();
+    term.work(|work, now| {
+        let is_voluntary = is_handover && work.verdict() == Some(Verdict::Voluntary);
+        !work.has_stalled(now) && (is_voluntary || work.step_down() >= Some(StepDown::Ineligible))
+    })
 }
