@@ -2,7 +2,7 @@ use std::error::Error;
 
 use super::*;
 use crate::node::{NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason};
-use crate::{CampaignError, ExtendError, ProclaimError, Quorum};
+use crate::{CampaignError, ExtendError, NodeVote, ProclaimError, Quorum};
 
 const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)

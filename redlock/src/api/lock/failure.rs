@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::Lock;
 use crate::api::error::AcquireError;
 use crate::engine::acquire::{Acquisition, NotAcquired};
 use crate::engine::fleet::Driver;
@@ -13,6 +14,7 @@ use crate::engine::fleet::readiness::Usage;
 use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time, readiness_of};
 use crate::engine::hold::lease::RoundError;
 use crate::engine::hold::local_queue::LockKind;
+use crate::engine::period::{NoQuorum, PeriodFailure};
 use crate::engine::query::SlotView;
 use crate::engine::query::inspect::Holding;
 use crate::env::lock;
@@ -291,4 +293,19 @@ fn complete_votes(
     });
 
     driver.report(votes)
+}
+
+impl Lock {
+    /// The error of a call that has `started` at this time, and could not start or reset its period.
+    pub(super) fn period_error(&self, failure: PeriodFailure, started: Instant) -> AcquireError {
+        match failure {
+            PeriodFailure::NotDue(period) => AcquireError::NotDue(period),
+            PeriodFailure::NoQuorum(NoQuorum { name, attempts, nodes }) => {
+                AcquireError::unavailable(name, self.since(started), attempts, nodes)
+            }
+            PeriodFailure::CannotList(nodes) => AcquireError::CannotListPeriods { nodes },
+            PeriodFailure::Lost(name, reason) => AcquireError::LostBeforeStart { name, reason },
+            PeriodFailure::ShutDown => AcquireError::ShutDown,
+        }
+    }
 }

@@ -8,13 +8,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::Lock;
+use super::in_step::continue_in_step;
 use crate::api::error::AcquireError;
-use crate::api::scope;
 use crate::engine::deadline::before;
 use crate::engine::period::Period;
 use crate::id::Instant;
 use crate::protocol::safety::period::patience;
-use crate::telemetry::Purpose;
 
 /// Makes up for the rounding of timers, so that a job is due when its caller wakes up.
 pub(super) const TICK: Duration = Duration::from_millis(1);
@@ -43,23 +42,6 @@ pub(super) fn second_chance(
         }
         Ok(())
     })
-}
-
-/// Lets the call acquire during a shutdown, if its caller is in a running step. A new leadership is
-/// no part of a step.
-fn continue_in_step(locks: &mut [Lock]) -> bool {
-    if locks.iter().any(|lock| lock.step_end.is_some() || lock.purpose == Purpose::Campaign) {
-        return false;
-    }
-
-    let under_run = scope::step_end();
-    let clients = locks.iter().flat_map(Lock::clients);
-    let step_end = clients.filter_map(|client| client.step_may_acquire_until(under_run)).min();
-
-    for lock in locks {
-        *lock = lock.clone().with(|lock| lock.step_end = step_end);
-    }
-    step_end.is_some()
 }
 
 /// Waits for the end of this period, unless the caller is too early for that.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use futures::future::{BoxFuture, join_all};
 
 use super::Lock;
+use super::collection::{Several, into_collection};
 use super::ordered::Ordered;
 use super::request::Siblings;
 use super::second_chance::second_chance;
@@ -15,27 +16,6 @@ use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;
 use crate::id::{Instant, LockName};
 use crate::{LockState, LostReason};
-
-mod sealed {
-    pub trait Sealed {}
-    impl<T, const N: usize> Sealed for [T; N] {}
-    impl<T> Sealed for Vec<T> {}
-}
-
-/// The argument of [`Lock::acquire_each`]: an array or a `Vec` of locks. The guards come back in
-/// the same kind of collection.
-pub trait Several: IntoIterator + sealed::Sealed {
-    /// The same kind of collection, with as many elements of type `T`.
-    type Of<T>: TryFrom<Vec<T>>;
-}
-
-impl<L, const N: usize> Several for [L; N] {
-    type Of<T> = [T; N];
-}
-
-impl<L> Several for Vec<L> {
-    type Of<T> = Vec<T>;
-}
 
 impl Lock {
     /// Acquires several locks, all or nothing. Prefer [`acquire_each`](Lock::acquire_each), which
@@ -115,15 +95,6 @@ impl Lock {
     ///   limit, [`AcquireError::Busy`] names that lock.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         Ok(into_collection::<S, _>(acquire_each(locks.into_iter().collect()).await?))
-    }
-}
-
-/// Converts `each` into the same kind of collection as the arguments. `each` must have one element
-/// per lock.
-pub(crate) fn into_collection<S: Several, T>(each: Vec<T>) -> S::Of<T> {
-    match S::Of::try_from(each) {
-        Ok(each) => each,
-        Err(_) => unreachable!("there is one for each lock"),
     }
 }
 

@@ -11,12 +11,14 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 
-use super::query::{MAX_CONCURRENT_READS, names_on};
 use super::{PeriodError, Register};
 use crate::engine::fleet::Driver;
 use crate::id::{LockName, MemoryStatus};
 use crate::node::{NodeError, PeriodScope};
 use crate::protocol::Quorum;
+
+/// The number of records that are read concurrently.
+pub(super) const MAX_CONCURRENT_READS: usize = 64;
 
 /// Copies all records to the `required` nodes, and to every other node that replies. Returns the
 /// number of running periods.
@@ -179,4 +181,14 @@ impl Copier<'_> {
         }
         Ok(reading.current().is_some())
     }
+}
+
+/// The names of the records on one node.
+pub(super) async fn names_on(
+    driver: &Driver,
+    node: usize,
+    scope: PeriodScope,
+) -> (usize, Result<BTreeSet<LockName>, NodeError>) {
+    let first = Arc::clone(&driver.nodes()[node]).list_periods(scope);
+    (node, driver.collect_pages(node, first).await)
 }

@@ -7,18 +7,15 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::{NoQuorum, Register};
+use super::copy::{MAX_CONCURRENT_READS, names_on};
+use super::{PeriodError, Register};
 use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
-use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, in_one_line};
 use crate::engine::hold::holder::Holder;
-use crate::id::{InvalidName, LockName, debug_as_message};
-use crate::node::{Description, NodeError, PeriodScope};
+use crate::id::{LockName, PeriodRecord};
+use crate::node::{Description, PeriodScope};
 use crate::protocol::safety::period::Reading;
 use crate::protocol::safety::validation::Purpose;
-
-/// The number of records that are read concurrently.
-pub(super) const MAX_CONCURRENT_READS: usize = 64;
 
 /// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started,
 /// and is not due.
@@ -37,66 +34,23 @@ pub struct Period {
     pub remaining: Duration,
 }
 
-/// A query for periods has failed, or the change of a period was not confirmed.
-#[derive(Clone, thiserror::Error)]
-#[non_exhaustive]
-pub enum PeriodError {
-    /// The name cannot be used.
-    #[error(transparent)]
-    InvalidName(#[from] InvalidName),
-    /// Too few nodes replied.
-    #[error("too few nodes have replied about the period records ({})", in_one_line(nodes))]
-    Unavailable {
-        /// The nodes that failed, with the reasons.
-        nodes: Vec<NodeError>,
-    },
-    /// The records were not [copied](crate::Locks::copy_periods), because too few nodes can list
-    /// them. [`once_per`](crate::Lock::once_per) is refused for the same reason.
-    #[error("the period records cannot be listed ({})", in_one_line(nodes))]
-    #[non_exhaustive]
-    CannotList {
-        /// The nodes that have refused, with the reasons.
-        nodes: Vec<NodeError>,
-    },
-    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period) or
-    /// [`mark_succeeded`](crate::Held::mark_succeeded). The job may or may not be due.
-    #[error(
-        "it is unknown whether {name} is due: no quorum has confirmed the change of its period ({})",
-        Nodes(nodes)
-    )]
-    Unconfirmed {
-        /// The lock.
-        name: LockName,
-        /// The reply of each node. "Granted" means "confirmed" here.
-        nodes: Vec<NodeReport>,
-    },
-}
-
-debug_as_message!(PeriodError);
-
-impl From<NoQuorum> for PeriodError {
-    fn from(error: NoQuorum) -> Self {
-        let failed = error.nodes.into_iter().filter_map(|node| match node.vote {
-            NodeVote::Failed(error) => Some(error),
-            _ => None,
-        });
-        Self::Unavailable { nodes: failed.collect() }
-    }
-}
-
 impl Period {
     /// The running period according to this reading, if there is one.
     pub(super) fn of(name: &LockName, reading: &Reading) -> Option<Self> {
-        let record = reading.current()?;
+        Some(Self::new(name, reading.current()?, reading.now))
+    }
+
+    /// The period of this record at the nodes' time `now`.
+    pub(super) fn new(name: &LockName, record: &PeriodRecord, now: u64) -> Self {
         let description = Description::from_stored(record.holder.as_bytes());
 
-        Some(Self {
+        Self {
             name: name.clone(),
             started_by: description.as_ref().map(Holder::from),
             length: Duration::from_micros(record.due.saturating_sub(record.started)),
-            elapsed: Duration::from_micros(reading.now.saturating_sub(record.started)),
-            remaining: Duration::from_micros(record.due.saturating_sub(reading.now)),
-        })
+            elapsed: Duration::from_micros(now.saturating_sub(record.started)),
+            remaining: Duration::from_micros(record.due.saturating_sub(now)),
+        }
     }
 }
 
@@ -171,14 +125,4 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     let responsive: Vec<_> =
         replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
     inspect_each(driver, names, &responsive, timeout).await
-}
-
-/// The names of the records on one node.
-pub(super) async fn names_on(
-    driver: &Driver,
-    node: usize,
-    scope: PeriodScope,
-) -> (usize, Result<BTreeSet<LockName>, NodeError>) {
-    let first = Arc::clone(&driver.nodes()[node]).list_periods(scope);
-    (node, driver.collect_pages(node, first).await)
 }

@@ -1,24 +1,23 @@
 //! Reads and writes the record of one name on a quorum of nodes.
 
+mod report;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::NoQuorum;
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::release_hold::ReleaseHold;
-use crate::engine::fleet::report::{NodeReport, NodeVote};
-use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply, count_validated};
-use crate::id::{Instant, LockName, PeriodRecord};
+use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodScope, PeriodWrite};
 use crate::protocol::RequestKind;
 use crate::protocol::safety::period::{
     Reading, awaited_nodes, cancellation, confirms_success, is_outranked, is_quorum,
 };
 use crate::protocol::safety::validation::{Purpose, Validated};
-use crate::telemetry::log::Route;
-use crate::telemetry::rounded;
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
@@ -40,14 +39,6 @@ pub(crate) struct Register {
     pub(super) kind: RequestKind,
     /// Whether its writes report the success of a job.
     pub(super) writes_success: bool,
-}
-
-/// Too few nodes have read or stored a record.
-#[derive(Debug)]
-pub(crate) struct NoQuorum {
-    pub(crate) name: LockName,
-    pub(crate) attempts: u32,
-    pub(crate) nodes: Vec<NodeReport>,
 }
 
 impl Register {
@@ -268,53 +259,8 @@ impl Register {
         })
     }
 
-    fn log_round(
-        &self,
-        started: Instant,
-        recipients: &[usize],
-        written: Option<&PeriodRecord>,
-        replies: &Replies,
-    ) {
-        let operation = if written.is_some() { "write period" } else { "read period" };
-
-        // Also log success if every recipient replied, because a repair may go to fewer nodes than
-        // a quorum.
-        let has_enough = self.has_quorum(replies) || replies.iter().all(|(_, reply)| reply.is_ok());
-        let verdict = if has_enough { "replied" } else { "unavailable" };
-
-        let round =
-            RoundSummary { lock: Some(&self.name), operation, verdict, started, route: Route::Queued };
-        self.driver.log_round(round, &|node| {
-            let absence = if recipients.contains(&node) { NO_REPLY_YET } else { NOT_SENT };
-            describe_reply(replies, node, |stored| self.describe_record(stored.get().as_ref(), written))
-                .unwrap_or_else(|| absence.to_owned())
-        });
-    }
-
-    fn describe_record(&self, stored: Option<&PeriodRecord>, written: Option<&PeriodRecord>) -> String {
-        let Some(stored) = stored else { return "no record".to_owned() };
-        let remaining = Duration::from_micros(stored.due.saturating_sub(self.now()));
-
-        match written {
-            Some(written) if written == stored => "stored".to_owned(),
-            Some(_) => "has a different record".to_owned(),
-            None if remaining.is_zero() => "due".to_owned(),
-            None => format!("due in {:?}", rounded(remaining)),
-        }
-    }
-
     fn has_quorum(&self, replies: &Replies) -> bool {
         is_quorum(count_validated(replies), self.driver.quorum, &self.driver.protections)
-    }
-
-    /// The error for a failed read or write. Its report shows each successful reply as a grant.
-    fn no_quorum(&self, replies: Replies) -> NoQuorum {
-        let mut votes = vec![NodeVote::Pending; self.driver.nodes().len()];
-        for (node, reply) in replies {
-            votes[node] = reply.map_or_else(NodeVote::Failed, |_| NodeVote::Granted);
-        }
-        let attempts = RETRY_PAUSES.len() as u32 + 1;
-        NoQuorum { name: self.name.clone(), attempts, nodes: self.driver.report(votes) }
     }
 }
 
