@@ -9,14 +9,16 @@
 mod invalid;
 mod lost;
 mod node_mask;
+mod node_set;
 pub(crate) mod safety;
 mod waiting;
 
 pub use invalid::{InvalidDriftFactor, InvalidQuorum};
 pub use lost::LostReason;
 pub(crate) use node_mask::NodeMask;
+pub use node_set::Progress;
+pub(crate) use node_set::Refusal;
 pub(crate) use safety::clocks::{ClockFault, Clocks, Moved, Trust};
-pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub use safety::step::StepError;

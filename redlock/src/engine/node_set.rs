@@ -12,6 +12,7 @@
 mod admission;
 mod diagnosis;
 mod lists;
+mod status;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +24,12 @@ use crate::engine::query::inspect::LongKeys;
 use crate::env::wall_offset;
 use crate::id::{MarkRequest, MemoryStatus, Stage};
 use crate::node::NodeError;
-use crate::protocol::Progress;
 use crate::protocol::safety::long_keys::time_without_quorum;
 use crate::protocol::safety::membership::RosterCopy;
-use crate::protocol::safety::membership::change::{Plan, Quarantines, Refusal, Role, SeenNode, View};
+use crate::protocol::safety::membership::change::{Plan, Quarantines, Role, SeenNode, View};
 use crate::protocol::safety::membership::plan::Proposal;
 use crate::protocol::safety::restart::RestartGuard;
+use crate::protocol::{Progress, Refusal};
 use crate::telemetry::events;
 
 /// The pause before nodes are probed again.
@@ -107,12 +108,6 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Reads how far the change has come. Writes nothing.
-    pub(crate) async fn progress(&mut self) -> Result<Progress, Refusal> {
-        let view = self.inspect().await?;
-        self.progress_of(&view)
-    }
-
     /// Opens the nodes to clients of the new set.
     /// Does nothing if the change is past that stage, so that an operator can repeat the command.
     pub(crate) async fn open(&mut self) -> Result<(), Refusal> {
@@ -196,6 +191,27 @@ impl<'a> Call<'a> {
                 return self.admit_quorum(quarantines).await;
             }
         }
+    }
+
+    /// Returns how far the change has come. Fails if the operator's addresses, or the old or new
+    /// list of nodes, conflict with what the nodes have stored.
+    fn progress_of(&self, view: &View<'_>) -> Result<Progress, Refusal> {
+        view.validate_servers()?;
+        let proposal = Proposal::new(view)?;
+        let progress = view.progress().map_err(|refusal| diagnosis::likely_cause(view, refusal));
+        let lists = proposal.validate();
+
+        // Report a mistyped address first, because it can cause the other refusals. If the
+        // operator's list already looks like the result of the change, the command is either a
+        // repeat or has a typo.
+        let can_be_mistyped = !self.change.has_old_list && self.change.driver.protections.node_set_plan();
+        if can_be_mistyped && diagnosis::is_mistyped(view, &proposal.known, progress.clone().ok(), &lists) {
+            return Err(Refusal::Mistyped);
+        }
+
+        let progress = progress?;
+        lists?;
+        Ok(progress)
     }
 
     /// Finds the keys on the nodes of the new set that outlast `maxExpiration`.

@@ -4,7 +4,8 @@ use super::NodeSetChange;
 use crate::api::builder::BuildError;
 use crate::id::{LockName, Members, debug_as_message};
 use crate::node::NodeError;
-use crate::protocol::safety::membership::change::{Refusal, Role};
+use crate::protocol::Refusal;
+use crate::protocol::safety::membership::change::Role;
 
 /// The node set was not changed, or not completely. Completed steps stay completed; they do not
 /// block clients or endanger locks. Fix the problem, and repeat the call.

@@ -1,13 +1,11 @@
 //! Ends the quarantines that hold up a node set change. Running clients normally end quarantines,
 //! but a change must also work when there are none.
 
-use std::time::Duration;
-
 use super::{Call, PAUSE, diagnosis};
 use crate::id::{Mark, MarkRequest};
-use crate::protocol::Progress;
-use crate::protocol::safety::membership::change::{Quarantines, Refusal, Role, View};
+use crate::protocol::safety::membership::change::{Quarantines, Role, View};
 use crate::protocol::safety::membership::plan::Proposal;
+use crate::protocol::{Progress, Refusal};
 
 /// Whether the new set needs the added node for a quorum, and that node is not admitted yet.
 pub(super) fn needs_joining(view: &View<'_>) -> bool {
@@ -24,22 +22,11 @@ pub(super) fn needs_joining(view: &View<'_>) -> bool {
 }
 
 fn is_done(view: &View<'_>) -> Result<bool, Refusal> {
-    Ok(diagnosis::progress(view)? == Progress::Done)
+    let progress = view.progress().map_err(|refusal| diagnosis::likely_cause(view, refusal))?;
+    Ok(progress == Progress::Done)
 }
 
 impl Call<'_> {
-    /// How long opening would wait: one quarantine if the new set needs the added node, and
-    /// otherwise not at all.
-    pub(crate) async fn time_to_open(&mut self) -> Result<Duration, Refusal> {
-        let view = self.inspect().await?;
-        let is_past_opening = matches!(self.progress_of(&view)?, Progress::Closing | Progress::Done);
-        if is_past_opening || !needs_joining(&view) {
-            return Ok(Duration::ZERO);
-        }
-
-        Ok(view.plan.new.quarantine)
-    }
-
     /// Opens the added node before the others, and ends its quarantine.
     /// The new set would have no quorum without that node.
     pub(super) async fn open_joining(&mut self, view: &View<'_>) -> Result<(), Refusal> {

@@ -1,61 +1,35 @@
-//! Validates a node set change, and names the operator's likely mistake. This can refuse a change
-//! or give a better reason for a refusal, but never allows a change that the safety rules refuse.
+//! Names the operator's likely mistake in a node set change. This can refuse a change or give a
+//! better reason for a refusal, but never allows a change that the safety rules refuse.
 
-use super::Call;
 use crate::id::{MemoryStatus, Roster, Stage};
-use crate::protocol::Progress;
-use crate::protocol::safety::membership::change::{Refusal, Role, SeenNode, View};
-use crate::protocol::safety::membership::plan::Proposal;
+use crate::protocol::safety::membership::change::{Role, SeenNode, View};
+use crate::protocol::{Progress, Refusal};
 
-impl Call<'_> {
-    /// Returns how far the change has come. Fails if the operator's addresses, or the old or new
-    /// list of nodes, conflict with what the nodes have stored.
-    pub(super) fn progress_of(&self, view: &View<'_>) -> Result<Progress, Refusal> {
-        view.validate_servers()?;
-        let proposal = Proposal::new(view)?;
-        let progress = progress(view);
-        let lists = proposal.validate();
-
-        // Report a mistyped address first, because it can cause the other refusals. If the
-        // operator's list already looks like the result of the change, the command is either a
-        // repeat or has a typo.
-        let can_be_mistyped = !self.change.has_old_list && self.change.driver.protections.node_set_plan();
-        if can_be_mistyped && is_mistyped(view, &proposal.known, progress.clone().ok(), &lists) {
-            return Err(Refusal::Mistyped);
-        }
-
-        let progress = progress?;
-        lists?;
-        Ok(progress)
-    }
-}
-
-/// [`View::progress`], with the likely cause if the change may not begin.
-pub(super) fn progress(view: &View<'_>) -> Result<Progress, Refusal> {
-    let progress = view.progress();
-    let Err(Refusal::TooFew { needed, found }) = progress else { return progress };
+/// Replaces a refusal of [`View::progress`] with its likely cause.
+pub(super) fn likely_cause(view: &View<'_>, refusal: Refusal) -> Refusal {
+    let Refusal::TooFew { needed, found } = refusal else { return refusal };
 
     // Keep the "too few nodes" error if the silent nodes could make up the shortfall.
     let silent = view.old_nodes().filter(|node| node.status == MemoryStatus::Unknown).count();
     if found + silent >= needed {
-        return progress;
+        return refusal;
     }
 
     // The change that has led to the old set must be settled before this one begins.
     let old_set = view.plan.number().saturating_sub(1);
     if view.old_configs().any(|config| config.epoch == old_set && config.stage != Stage::Settled) {
-        return Err(Refusal::Unfinished);
+        return Refusal::Unfinished;
     }
 
     match view.old_configs().map(|config| config.epoch).max() {
-        Some(latest) if latest != old_set => Err(Refusal::OtherSet(latest)),
-        _ => progress,
+        Some(latest) if latest != old_set => Refusal::OtherSet(latest),
+        _ => refusal,
     }
 }
 
 /// Whether the operator mistyped the node to remove, or named an existing node to add. Either makes
 /// the list look as if the change had already happened.
-fn is_mistyped(
+pub(super) fn is_mistyped(
     view: &View<'_>,
     known: &Roster,
     progress: Option<Progress>,

@@ -7,7 +7,8 @@ use super::Call;
 use crate::engine::fleet::roster::{self, RosterError};
 use crate::id::Roster;
 use crate::node::NodeError;
-use crate::protocol::safety::membership::change::{Refusal, SeenNode, View};
+use crate::protocol::Refusal;
+use crate::protocol::safety::membership::change::{SeenNode, View};
 use crate::protocol::safety::membership::plan::Proposal;
 use crate::telemetry::events;
 

@@ -8,9 +8,9 @@
 #[cfg(test)]
 mod tests;
 
-use super::change::{Refusal, Role, SeenNode, View, require};
+use super::change::{Role, SeenNode, View, require};
 use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster, Stage};
-use crate::protocol::Quorum;
+use crate::protocol::{Quorum, Refusal};
 
 /// The lists before and after a change, and the rosters of the old nodes.
 #[derive(Debug)]

@@ -2,12 +2,12 @@ pub(super) mod lists;
 
 use std::time::Duration;
 
+use super::change::Role;
 use super::change::tests::{plan, view};
-use super::change::{Refusal, Role};
 use super::plan::{Proposal, is_decided};
 use super::*;
 use crate::id::{Incarnation, Marker, Stage};
-use crate::protocol::Quorum;
+use crate::protocol::{Quorum, Refusal};
 
 const FLEET: u64 = 7;
 const EMPTY: MemoryStatus = MemoryStatus::Unmarked(None);

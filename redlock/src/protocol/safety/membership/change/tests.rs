@@ -1,5 +1,7 @@
 mod stages;
 
+use std::time::Duration;
+
 use super::*;
 use crate::id::{Instant, Marker, Ttl};
 use crate::protections::Protections;
