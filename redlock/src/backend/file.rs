@@ -217,10 +217,7 @@ impl FileNode {
         deadline: Option<Instant>,
         attempt: impl Fn(&Self, &OpenDirectory, &Key) -> Result<Attempt<T>>,
     ) -> Result<T, NodeError> {
-        let _turn = match self.turns.get(key.number() % TURNS) {
-            Some(turn) => Some(turn.lock().await),
-            None => None,
-        };
+        let _turn = self.turns[key.number() % TURNS].lock().await;
 
         let failed = |failure: Fault| failure.to_error(&self.address);
         let give_up_at = deadline.unwrap_or_else(|| self.env.now().saturating_add(self.timeout));
@@ -269,14 +266,15 @@ impl FileNode {
     }
 
     /// Applies `decide` to the stored record and writes the result, retrying until the deadline.
-    async fn decide(
-        self: &Arc<Self>,
-        key: Key,
+    fn decide(
+        self: Arc<Self>,
+        name: LockName,
         deadline: Instant,
         decide: impl Fn(Rules, &Record) -> Decision<Reply> + Send + Sync + 'static,
-    ) -> Result<Reply, NodeError> {
-        self.perform(key, Some(deadline), move |node, directory, key| node.change(directory, key, &decide))
-            .await
+    ) -> NodeFuture<Reply> {
+        let attempt =
+            move |node: &Self, directory: &OpenDirectory, key: &Key| node.change(directory, key, &decide);
+        Box::pin(async move { self.perform(self.key(&name), Some(deadline), attempt).await })
     }
 
     /// Makes one attempt to read the stored record, apply `decide` to it, and write the new record.
@@ -465,16 +463,14 @@ impl Node for FileNode {
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
-        Box::pin(async move {
-            let key = self.key(&request.name);
-            self.decide(key, request.deadline, move |rules, record| rules.extend(record, &request)).await
+        self.decide(request.name.clone(), request.deadline, move |rules, record| {
+            rules.extend(record, &request)
         })
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        Box::pin(async move {
-            let key = self.key(&request.name);
-            self.decide(key, request.deadline, move |rules, record| rules.raise(record, &request)).await
+        self.decide(request.name.clone(), request.deadline, move |rules, record| {
+            rules.raise(record, &request)
         })
     }
 
@@ -501,9 +497,8 @@ impl Node for FileNode {
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
-        Box::pin(async move {
-            let key = self.key(&request.name);
-            self.decide(key, request.deadline, move |rules, record| rules.revoke(record, &request)).await
+        self.decide(request.name.clone(), request.deadline, move |rules, record| {
+            rules.revoke(record, &request)
         })
     }
 

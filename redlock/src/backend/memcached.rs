@@ -44,9 +44,9 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    NodeRequest, PeriodLoss, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest,
-    Released, Reply, ReplyTo, RevokeRequest,
+    Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, NodeRequest,
+    PeriodLoss, PeriodRecord, PeriodRequest, PeriodScope, RaiseRequest, ReleaseRequest, Released, Reply,
+    ReplyTo, RevokeRequest,
 };
 use crate::protections::Protections;
 
@@ -149,6 +149,7 @@ pub struct MemcachedNode {
     address: Arc<str>,
     env: Arc<dyn Env>,
     config: Arc<MemcachedConfig>,
+    /// One for each server. A configuration has at least one.
     shards: Vec<Arc<Shard>>,
     dispatch: Arc<Dispatch>,
     /// The background tasks that keep the servers connected.
@@ -186,10 +187,7 @@ impl MemcachedNode {
     fn connected_shard(&self, name: &LockName) -> Result<Arc<Shard>, NodeError> {
         let shard = match self.only() {
             Some(only) => Arc::clone(only),
-            None => {
-                let main = keys::main(&self.config.server.prefix, name);
-                self.shard_of_key(&main).ok_or_else(|| self.no_server())?
-            }
+            None => self.shard_of_key(&keys::main(&self.config.server.prefix, name)),
         };
 
         shard.session()?;
@@ -201,8 +199,8 @@ impl MemcachedNode {
         self.env.now().saturating_add(self.config.server.access.reply_timeout(MIN_TIMEOUT))
     }
 
-    fn shard_of_key(&self, main: &[u8]) -> Option<Arc<Shard>> {
-        self.shards.get(keys::server_of(main, self.shards.len())).cloned()
+    fn shard_of_key(&self, main: &[u8]) -> Arc<Shard> {
+        Arc::clone(&self.shards[keys::server_of(main, self.shards.len())])
     }
 
     /// Runs a request on the server that stores the lock, after all earlier requests for the same
@@ -244,12 +242,6 @@ impl MemcachedNode {
             [only] => Some(only),
             _ => None,
         }
-    }
-
-    /// The error for an empty server list. It is never returned, because a configuration has at
-    /// least one server.
-    fn no_server(&self) -> NodeError {
-        NodeError::not_applied(&self.address, NodeErrorKind::Unsupported, "the node has no server")
     }
 }
 
@@ -303,7 +295,7 @@ impl Node for MemcachedNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let identities = try_join_all(self.shards.iter().map(|shard| probe(shard)))
+            let mut identities = try_join_all(self.shards.iter().map(|shard| probe(shard)))
                 .await
                 .map_err(|error| NodeError { is_of_member: self.shards.len() > 1, ..error })?;
 
@@ -311,8 +303,7 @@ impl Node for MemcachedNode {
             // have no instance id.
             let version = identities.iter().filter_map(|identity| identity.version.clone()).min();
             let processes = identities.iter().flat_map(|identity| identity.processes.clone()).collect();
-            let first = identities.into_iter().next().ok_or_else(|| self.no_server())?;
-            Ok(Identity { version, processes, ..first })
+            Ok(Identity { version, processes, ..identities.swap_remove(0) })
         })
     }
 
@@ -365,7 +356,7 @@ impl Node for MemcachedNode {
     ) -> NodeFuture<Option<PeriodRecord>> {
         let main = keys::main(scope.prefix(&self.config.server.prefix), &request.name);
         Box::pin(async move {
-            let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
+            let shard = self.shard_of_key(&main);
             // Wait for the first connection attempt. A process that has just started can get its
             // lock from a quorum before this node is connected.
             shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
@@ -437,10 +428,7 @@ impl Node for MemcachedNode {
     }
 
     fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
-        Box::pin(async move {
-            let first = self.shards.first().ok_or_else(|| self.no_server())?;
-            first.swap_roster(&expected, &new).await
-        })
+        Box::pin(async move { self.shards[0].swap_roster(&expected, &new).await })
     }
 }
 

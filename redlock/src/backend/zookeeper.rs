@@ -336,11 +336,7 @@ impl Node for ZooKeeperNode {
         self.run(None, None, |shared| async move {
             let session = shared.session().await?;
             let listed = session.client.list_children(shared.tree.shown_root()).await;
-            let parts = match listed {
-                // No client has used this prefix yet.
-                Err(zookeeper_client::Error::NoNode) => Vec::new(),
-                listed => listed.map_err(|error| shared.failed(error))?,
-            };
+            let parts = session::found(listed).map_err(|error| shared.failed(error))?.unwrap_or_default();
             let names = parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect();
             Ok(NamePage::last(names, restart_guard::validate_vacancy(&shared).await))
         })

@@ -66,7 +66,7 @@ impl EtcdState {
             return Ok(None);
         }
 
-        self.guard_txn(Txn::new().and_then(get_keys()), until).await
+        self.guard_txn(Vec::new(), until).await
     }
 
     /// Brings the quarantine up to date with the result of [`read_id`](Self::read_id).
@@ -98,10 +98,9 @@ impl EtcdState {
 
     /// Ends the quarantine for all clients.
     pub(super) async fn admit(self: Arc<Self>, until: Instant) -> Result<()> {
-        let mut steps = vec![TxnOp::txn(if_no_id(vec![self.put_new_id()?])), TxnOp::delete(QUARANTINE, None)];
-        steps.extend(get_keys());
+        let steps = vec![TxnOp::txn(if_no_id(vec![self.put_new_id()?])), TxnOp::delete(QUARANTINE, None)];
 
-        let found = self.guard_txn(Txn::new().and_then(steps), until).await?;
+        let found = self.guard_txn(steps, until).await?;
         self.record_id(found.as_ref(), until).await?;
         self.quarantine.end();
         Ok(())
@@ -113,9 +112,8 @@ impl EtcdState {
         let lease = self.grant_lease(lasts.as_secs().saturating_add(1), NO_LOCK_BIT, until).await?;
 
         let put_age = TxnOp::put(QUARANTINE, txn::digits(0), Some(PutOptions::new().with_lease(lease)));
-        let mut steps = vec![TxnOp::txn(if_no_id(vec![self.put_new_id()?, put_age]))];
-        steps.extend(get_keys());
-        let found = self.guard_txn(Txn::new().and_then(steps), until).await?;
+        let steps = vec![TxnOp::txn(if_no_id(vec![self.put_new_id()?, put_age]))];
+        let found = self.guard_txn(steps, until).await?;
 
         // Ignore a failure, because an empty lease is harmless.
         if found.as_ref().is_some_and(|found| found.lease != lease) {
@@ -152,15 +150,8 @@ impl EtcdState {
             return Ok(Duration::ZERO);
         }
 
-        let lease = found.lease;
-        let request =
-            move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
-        let reply = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
-
         // A lagging leader does not know a new lease, which proves nothing.
-        if reply.granted_ttl() <= 0 {
-            return Ok(Duration::ZERO);
-        }
+        let Some(reply) = self.read_lease(found.lease, until).await? else { return Ok(Duration::ZERO) };
 
         let passed = u64::try_from(reply.granted_ttl().saturating_sub(reply.ttl())).unwrap_or(0);
         Ok(Duration::from_secs(passed).saturating_sub(TTL_ROUNDING))
@@ -176,21 +167,17 @@ impl EtcdState {
             Compare::value(QUARANTINE, CompareOp::Less, age.as_str()),
         ];
         let put_age = TxnOp::put(QUARANTINE, age, Some(PutOptions::new().with_ignore_lease()));
-        let mut steps = vec![TxnOp::txn(Txn::new().when(is_outdated).and_then([put_age]))];
-        steps.extend(get_keys());
+        let steps = vec![TxnOp::txn(Txn::new().when(is_outdated).and_then([put_age]))];
 
-        let found = self.guard_txn(Txn::new().and_then(steps), until).await?;
+        let found = self.guard_txn(steps, until).await?;
         self.record_id(found.as_ref(), until).await
     }
 
-    /// Runs a transaction that ends with [`get_keys`]. It changes no lock.
-    async fn guard_txn(&self, txn: Txn, until: Instant) -> Result<Option<GuardKeys>> {
-        parse(&self.txn(txn, until).await.map_err(Failure::harmless)?)
+    /// Runs these steps, which change no lock, and reads the guard's keys in the same transaction.
+    async fn guard_txn(&self, mut steps: Vec<TxnOp>, until: Instant) -> Result<Option<GuardKeys>> {
+        steps.extend([ID, QUARANTINE].map(|key| TxnOp::get(key, None)));
+        parse(&self.txn(Txn::new().and_then(steps), until).await.map_err(Failure::harmless)?)
     }
-}
-
-fn get_keys() -> [TxnOp; 2] {
-    [ID, QUARANTINE].map(|key| TxnOp::get(key, None))
 }
 
 fn if_no_id(writes: Vec<TxnOp>) -> Txn {

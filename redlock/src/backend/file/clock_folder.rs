@@ -17,11 +17,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, OFlags, flock, renameat};
-use rustix::io::Errno;
 
 use super::failure::{Result, cannot};
 use super::file_system::FileSystem;
-use super::folder::Folder;
+use super::folder::{Folder, try_lock};
 use super::machine::{FOLDER, Machine, implied_offsets};
 use crate::backend::fault::Fault;
 use crate::node::NodeErrorKind;
@@ -266,11 +265,7 @@ fn is_locked(root: &Folder, name: &Path, file_name: &str, access: OFlags) -> Res
     let Some(folder) = root.folder(name)? else { return Ok(false) };
     let Some(file) = folder.open(file_name, access)? else { return Ok(false) };
 
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(false),
-        Err(Errno::WOULDBLOCK) => Ok(true),
-        Err(errno) => Err(cannot("lock", &folder.path.join(file_name))(errno)),
-    }
+    Ok(!try_lock(&file, &folder.path.join(file_name))?)
 }
 
 fn foreign(root: &Path, folder: &Path) -> Fault {

@@ -28,7 +28,7 @@ use rustix::io::Errno;
 use super::clock_folder::{self, Folders, Stamp};
 use super::failure::{Result, cannot, cannot_io, may_be_full};
 use super::file_system::FileSystem;
-use super::folder::{Folder, is_same_file};
+use super::folder::{Folder, is_same_file, try_lock};
 use super::machine::Machine;
 use super::number_file::{NumberFile, read_number};
 use super::record::encode_number;
@@ -246,9 +246,8 @@ impl OpenDirectory {
             }
             lock => lock?,
         };
-        match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => return Ok(false),
-            locked => locked.map_err(cannot("lock", &self.folder.path.join("floor.lock")))?,
+        if !try_lock(&lock, &self.folder.path.join("floor.lock"))? {
+            return Ok(false);
         }
         if self.floor()? >= counter {
             return Ok(true);

@@ -260,3 +260,12 @@ impl Folder {
 pub(super) fn is_same_file(one: &Stat, other: &Stat) -> bool {
     one.st_dev == other.st_dev && one.st_ino == other.st_ino
 }
+
+/// Locks a file exclusively, without waiting. Returns `false` if somebody else has locked it.
+pub(super) fn try_lock(file: &File, path: &Path) -> Result<bool> {
+    match flock(file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(true),
+        Err(Errno::WOULDBLOCK) => Ok(false),
+        Err(errno) => Err(cannot("lock", path)(errno)),
+    }
+}

@@ -4,11 +4,10 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use rustix::fs::{FlockOperation, OFlags, flock};
-use rustix::io::Errno;
+use rustix::fs::OFlags;
 
-use super::failure::{Result, cannot, cannot_io, damaged};
-use super::folder::Folder;
+use super::failure::{Result, cannot_io, damaged};
+use super::folder::{Folder, try_lock};
 use super::record::{decode_number, encode_number};
 
 /// The size of the read buffer, which is larger than any valid file.
@@ -67,9 +66,8 @@ impl NumberFile {
 
     /// Raises the number to at least `minimum`. Returns `false` if another process is raising it.
     pub(super) fn raise(self, minimum: u64) -> Result<bool> {
-        match flock(&self.file, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => return Ok(false),
-            locked => locked.map_err(cannot("lock", &self.path))?,
+        if !try_lock(&self.file, &self.path)? {
+            return Ok(false);
         }
 
         // The number may have risen before the lock was taken.

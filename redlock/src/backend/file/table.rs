@@ -20,7 +20,7 @@ use rustix::io::Errno;
 
 use super::directory::OpenDirectory;
 use super::failure::{Result, cannot, cannot_io, damaged};
-use super::folder::is_same_file;
+use super::folder::{is_same_file, try_lock};
 use super::name::Key;
 use crate::backend::fault::Fault;
 use crate::backend::record::rules::Record;
@@ -123,11 +123,9 @@ impl OpenDirectory {
     /// another process got there first.
     fn publish(&self, file: &File, name: &str, key: &Key, record: &Record) -> Result<bool> {
         let path = self.new.path.join(name);
-        match flock(file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
+        if !try_lock(file, &path)? {
             // Another process has mistaken the file for a leftover, and is removing it.
-            Err(Errno::WOULDBLOCK) => return Ok(false),
-            Err(errno) => return Err(cannot("lock", &path)(errno)),
+            return Ok(false);
         }
 
         file.write_all_at(&record.encode(key), 0).map_err(cannot_io("write", &path))?;

@@ -12,6 +12,7 @@ use zookeeper_client::{Client, Error};
 
 use super::paths::NamePaths;
 use super::queue::{WOKEN_TIMEOUT, next_event, waiters_ahead};
+use super::session::found;
 use crate::backend::connection::task::{sleep, within};
 use crate::env::Env;
 
@@ -75,8 +76,5 @@ async fn evict(client: &Client, path: String) -> Result<(), Error> {
         return Ok(());
     }
 
-    match client.delete(&path, None).await {
-        Ok(()) | Err(Error::NoNode) => Ok(()),
-        Err(error) => Err(error),
-    }
+    found(client.delete(&path, None).await).map(drop)
 }

@@ -86,7 +86,7 @@ pub(super) async fn load(dialer: &Dialer, target: &Target) -> Load {
 }
 
 pub(super) async fn load_on(stream: Stream) -> Load {
-    exchange(stream, b"srvr").await.map_or(Load::Unknown, |text| Load::parse(&text))
+    exchange(stream).await.map_or(Load::Unknown, |text| Load::parse(&text))
 }
 
 /// Whether the server replies like Redis, memcached or a web server. These wait for a line ending,
@@ -120,7 +120,7 @@ pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<St
 
 async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String, String> {
     let timeout = shared.config.server.access.connect_timeout;
-    match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
+    match within(&*shared.env, timeout, send(shared, member)).await {
         Some(Ok(text)) => parse(&text),
         Some(Err(error)) => Err(error.to_string()),
         None => Err("no reply in time".to_owned()),
@@ -140,7 +140,7 @@ async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<Finding> 
     // A TLS handshake doubles the number of round trips.
     let timeout = if shared.config.server.access.tls.is_some() { 2 * TIMEOUT } else { TIMEOUT };
 
-    let (problem, advice) = match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
+    let (problem, advice) = match within(&*shared.env, timeout, send(shared, member)).await {
         Some(Ok(text)) if text.contains(NOT_SERVING) => {
             ("has not joined the others".to_owned(), "check its connection to the other members")
         }
@@ -174,18 +174,19 @@ pub(super) async fn is_standalone(shared: &ZooKeeperState, address: SocketAddr) 
 }
 
 async fn reports(shared: &ZooKeeperState, server: &Endpoint, words: &str) -> bool {
-    let reply = within(&*shared.env, TIMEOUT, send(shared, server, b"srvr")).await;
+    let reply = within(&*shared.env, TIMEOUT, send(shared, server)).await;
     matches!(reply, Some(Ok(text)) if text.contains(words))
 }
 
-async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> Result<String, Fault> {
+/// Sends `srvr` on a new connection, and returns the reply.
+async fn send(shared: &ZooKeeperState, member: &Endpoint) -> Result<String, Fault> {
     let (stream, _) = shared.dialer.open(member).await?;
-    exchange(stream, word).await.map_err(|error| Fault::of_io(&error))
+    exchange(stream).await.map_err(|error| Fault::of_io(&error))
 }
 
-async fn exchange(stream: Stream, word: &[u8]) -> std::io::Result<String> {
+async fn exchange(stream: Stream) -> std::io::Result<String> {
     let mut stream = stream.boxed();
-    stream.write_all(word).await?;
+    stream.write_all(b"srvr").await?;
     stream.flush().await?;
 
     let mut reply = Vec::new();

@@ -164,10 +164,8 @@ pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) ->
 async fn fence_off(shared: &ZooKeeperState, client: &Client, own: &str) -> Result<(), Fault> {
     let former: Vec<_> = shared.former().iter().filter(|marker| *marker != own).cloned().collect();
     for marker in former {
-        match client.set_data(&marker, b"fenced off", None).await {
-            Ok(_) | Err(Error::NoNode) => shared.former().retain(|other| *other != marker),
-            Err(error) => return Err(error.into()),
-        }
+        found(client.set_data(&marker, b"fenced off", None).await)?;
+        shared.former().retain(|other| *other != marker);
     }
     Ok(())
 }

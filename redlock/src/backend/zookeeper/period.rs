@@ -142,11 +142,7 @@ impl ZooKeeperState {
 
         let (synced, children) =
             join(session.client.sync(&folder), session.client.list_children(&folder)).await;
-        let children = match synced.and(children) {
-            Ok(children) => children,
-            Err(Error::NoNode) => Vec::new(),
-            Err(error) => return Err(self.failed(error)),
-        };
+        let children = found(synced.and(children)).map_err(|error| self.failed(error))?.unwrap_or_default();
 
         let names =
             children.iter().filter_map(|child| LockName::new(Vec::from_iter(percent_decode_str(child))).ok());

@@ -9,17 +9,14 @@ use futures::future::BoxFuture;
 use zookeeper_client::{CreateMode, Error, MultiWriteError, MultiWriter};
 
 use super::paths;
-use super::session::Session;
+use super::session::{Session, Temporary};
 use crate::env::{Env, random_number};
 
 /// The pending creation of a pin. Resolves to `None` if the pin may not exist.
 pub(super) type Pinning<'a> = BoxFuture<'a, Option<Pin<'a>>>;
 
 /// A uniquely named child znode, which is deleted on drop.
-pub(super) struct Pin<'a> {
-    session: &'a Session,
-    path: String,
-}
+pub(super) struct Pin<'a>(Temporary<'a>);
 
 impl<'a> Pin<'a> {
     /// Adds the pin to `writer` and sends the transaction immediately, so that it runs before the
@@ -36,7 +33,7 @@ impl<'a> Pin<'a> {
 
         // Create the guard before the reply arrives, so that the znode is deleted even if the
         // caller gives up.
-        let pin = Self { session, path };
+        let pin = Self(Temporary { session, path });
         Ok(Box::pin(async move {
             reply.await.ok()?;
             Some(pin)
@@ -45,15 +42,7 @@ impl<'a> Pin<'a> {
 
     /// Makes a transaction fail unless the parent has existed ever since the pin was sent.
     pub(super) fn check(&self, writer: &mut MultiWriter<'_>) -> Result<(), Error> {
-        writer.add_check_version(&self.path, 0)
-    }
-}
-
-impl Drop for Pin<'_> {
-    fn drop(&mut self) {
-        // `delete` sends the request without being awaited. If it fails, the pin disappears with
-        // the session.
-        drop(self.session.client.delete(&self.path, None));
+        writer.add_check_version(&self.0.path, 0)
     }
 }
 

@@ -16,7 +16,7 @@ use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher};
 use super::eviction::evict_stalled;
 use super::paths::{NamePaths, waiter_number};
 use super::record::Counter;
-use super::session::Session;
+use super::session::{Session, Temporary};
 use super::state::ZooKeeperState;
 use crate::backend::connection::reconnect::ConnectionState;
 use crate::backend::connection::task::within;
@@ -93,20 +93,6 @@ struct Waiter {
     wake_sender: oneshot::Sender<Result<(), NodeError>>,
 }
 
-/// The znode of a waiter, which is deleted when this is dropped.
-struct Place<'a> {
-    session: &'a Session,
-    path: String,
-}
-
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        // `delete` sends the request without being awaited. If it fails, the waiters behind this
-        // one evict it.
-        drop(self.session.client.delete(&self.path, None));
-    }
-}
-
 /// The event that ended a wait.
 enum Turn {
     /// The watched znode has changed, or is gone.
@@ -138,7 +124,8 @@ impl Waiter {
     async fn wait_in(&mut self, session: &Session) -> Result<Turn, Error> {
         let paths = self.shared.tree.name(&self.name);
         let mine = self.enqueue(session, &paths).await?;
-        let _place = Place { session, path: paths.child(&mine) };
+        // If the deletion fails, the waiters behind this one evict it.
+        let _place = Temporary { session, path: paths.child(&mine) };
 
         let env = Arc::clone(&self.shared.env);
         let turn = tokio::select! {

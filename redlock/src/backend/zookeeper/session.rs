@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join4;
 use tokio::sync::{Notify, OnceCell, watch};
-use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter, SessionState, Stat};
+use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter, SessionState};
 
 use super::clash::Above;
 use super::connect::{Connection, Target};
@@ -282,8 +282,22 @@ impl Drop for Session {
     }
 }
 
+/// An ephemeral znode that is deleted when this is dropped.
+pub(super) struct Temporary<'a> {
+    pub(super) session: &'a Session,
+    pub(super) path: String,
+}
+
+impl Drop for Temporary<'_> {
+    fn drop(&mut self) {
+        // `delete` sends the request without being awaited. If it fails, the znode disappears with
+        // the session.
+        drop(self.session.client.delete(&self.path, None));
+    }
+}
+
 /// Turns the error for a missing znode into `None`.
-pub(super) fn found(reply: Result<(Vec<u8>, Stat), Error>) -> Result<Option<(Vec<u8>, Stat)>, Error> {
+pub(super) fn found<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
     match reply {
         Ok(found) => Ok(Some(found)),
         Err(Error::NoNode) => Ok(None),
