@@ -81,6 +81,16 @@ impl Client {
         }
     }
 
+    /// As [`eventually`](Self::eventually), for a store that may not work yet. A violation then
+    /// only describes its state.
+    pub(super) async fn until_ok(
+        &self,
+        expected: &str,
+        mut check: impl AsyncFnMut() -> TestResult,
+    ) -> TestResult {
+        self.eventually(expected, async || Ok(check().await.map_err(|violation| violation.found))).await
+    }
+
     /// A deadline that is late enough for any request.
     pub(super) fn in_time(&self) -> Instant {
         self.env.now().saturating_add(EVENT_TIMEOUT)
@@ -115,10 +125,7 @@ impl Client {
 
     /// Probes until the node replies.
     pub(super) async fn connect(&self) -> TestResult {
-        self.eventually("a node that can be probed", async || {
-            Ok(self.probe().await.map(drop).map_err(|violation| violation.found))
-        })
-        .await
+        self.until_ok("a node that can be probed", async || self.probe().await.map(drop)).await
     }
 
     pub(super) fn acquisition(&self, claim: &Claim, ttl: Ttl) -> AcquireRequest {

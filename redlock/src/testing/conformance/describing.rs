@@ -20,32 +20,20 @@ checks! {
         "An extension that restores a name brings its description.";
 }
 
-fn description_of(text: impl AsRef<str>) -> Option<Description> {
-    Some(Description::new(text))
-}
-
 /// Checks that both clients see this description.
-async fn expect_description(
-    fixture: &Fixture,
-    claim: &Claim,
-    description: Option<&Description>,
-    when: &str,
-) -> TestResult {
+async fn expect_description(fixture: &Fixture, claim: &Claim, text: Option<&str>, when: &str) -> TestResult {
+    let description = text.map(Description::new);
     let expected = format!("{when}, an inspection shows {description:?}");
     for client in [fixture.one(), fixture.other()] {
         let inspection = client.inspect(&claim.name).await?.value;
-        ensure!(inspection.description.as_ref() == description, expected; "{:?}", inspection.description);
+        ensure!(inspection.description == description, expected; "{:?}", inspection.description);
     }
     Ok(())
 }
 
-async fn described(
-    fixture: &Fixture,
-    client: &Client,
-    claim: &Claim,
-    text: Option<Description>,
-) -> TestResult {
-    let request = AcquireRequest { description: text, ..fixture.fenced(claim, fixture.long()) };
+async fn described(fixture: &Fixture, client: &Client, claim: &Claim, text: Option<&str>) -> TestResult {
+    let request =
+        AcquireRequest { description: text.map(Description::new), ..fixture.fenced(claim, fixture.long()) };
     client.send_acquire(request).await?.granted("a free name").map(drop)
 }
 
@@ -59,7 +47,7 @@ async fn extended(
 ) -> TestResult {
     let fence = fixture.stage.abilities.fencing.then(|| to(1));
     let plain = client.extension(claim, fixture.long());
-    let request = ExtendRequest { fence, description: text.and_then(description_of), restore, ..plain };
+    let request = ExtendRequest { fence, description: text.map(Description::new), restore, ..plain };
     client.send_extend(request).await?.granted("an owner's extension, or one that restores").map(drop)
 }
 
@@ -87,13 +75,12 @@ async fn a_description_is_shown_to_all(fixture: Fixture) -> TestResult {
     let odd = "a\0b\r\nEND\r\n 7 %s {\u{1b}[2J} \u{e9}\u{1f512} ".to_owned();
     for text in ["web-3 812 1700000000000 nightly".to_owned(), odd, " ".to_owned(), "é".repeat(512)] {
         let claim = fixture.claim()?;
-        described(&fixture, fixture.one(), &claim, description_of(&text)).await?;
-        expect_description(&fixture, &claim, description_of(&text).as_ref(), "after a grant").await?;
+        described(&fixture, fixture.one(), &claim, Some(&text)).await?;
+        expect_description(&fixture, &claim, Some(&text), "after a grant").await?;
 
         // A repeated acquire is granted, and stores its description.
-        described(&fixture, fixture.other(), &claim, description_of("again")).await?;
-        expect_description(&fixture, &claim, description_of("again").as_ref(), "after a repeated acquire")
-            .await?;
+        described(&fixture, fixture.other(), &claim, Some("again")).await?;
+        expect_description(&fixture, &claim, Some("again"), "after a repeated acquire").await?;
         fixture.other().release(&claim).await?;
     }
     Ok(())
@@ -101,7 +88,7 @@ async fn a_description_is_shown_to_all(fixture: Fixture) -> TestResult {
 
 async fn a_description_goes_with_its_lock(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
-    described(&fixture, fixture.one(), &claim, description_of("the first")).await?;
+    described(&fixture, fixture.one(), &claim, Some("the first")).await?;
     fixture.one().release(&claim).await?;
     expect_description(&fixture, &claim, None, "after a release").await?;
 
@@ -117,7 +104,7 @@ async fn a_description_goes_with_its_lock(fixture: Fixture) -> TestResult {
 
     let third = fixture.rival(&claim)?;
     let request = AcquireRequest {
-        description: description_of("the third"),
+        description: Some(Description::new("the third")),
         ..fixture.fenced(&third, fixture.short())
     };
     fixture.one().send_acquire(request).await?.granted("a free name")?;
@@ -137,34 +124,24 @@ async fn a_description_goes_with_its_lock(fixture: Fixture) -> TestResult {
 
 async fn an_extension_leaves_or_changes_a_description(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
-    described(&fixture, fixture.one(), &claim, description_of("the first")).await?;
+    described(&fixture, fixture.one(), &claim, Some("the first")).await?;
 
     for client in [fixture.one(), fixture.other()] {
         extended(&fixture, client, &claim, None, false).await?;
-        expect_description(
-            &fixture,
-            &claim,
-            description_of("the first").as_ref(),
-            "after an extension without a description",
-        )
-        .await?;
+        expect_description(&fixture, &claim, Some("the first"), "after an extension without a description")
+            .await?;
     }
 
     if fixture.stage.abilities.fencing {
         let counter = fixture.one().inspect(&claim.name).await?.value.counter.unwrap_or_default();
         fixture.other().raise(&claim, fixture.long(), counter + 5).await?.granted("an owner's raise")?;
-        expect_description(&fixture, &claim, description_of("the first").as_ref(), "after a raise").await?;
+        expect_description(&fixture, &claim, Some("the first"), "after a raise").await?;
     }
 
     for (client, text) in [(fixture.one(), "the second"), (fixture.other(), "the third, and longer")] {
         extended(&fixture, client, &claim, Some(text), false).await?;
-        expect_description(
-            &fixture,
-            &claim,
-            description_of(text).as_ref(),
-            "after an extension with a different description",
-        )
-        .await?;
+        expect_description(&fixture, &claim, Some(text), "after an extension with a different description")
+            .await?;
     }
 
     fixture.one().release(&claim).await.map(drop)
@@ -172,19 +149,13 @@ async fn an_extension_leaves_or_changes_a_description(fixture: Fixture) -> TestR
 
 async fn what_is_restored_brings_its_description(fixture: Fixture) -> TestResult {
     let earlier = fixture.claim()?;
-    described(&fixture, fixture.other(), &earlier, description_of("an earlier owner")).await?;
+    described(&fixture, fixture.other(), &earlier, Some("an earlier owner")).await?;
     fixture.other().release(&earlier).await?;
 
     for text in [None, Some("restored")] {
         let claim = fixture.rival(&earlier)?;
         extended(&fixture, fixture.one(), &claim, text, true).await?;
-        expect_description(
-            &fixture,
-            &claim,
-            text.and_then(description_of).as_ref(),
-            "after a restoring extension",
-        )
-        .await?;
+        expect_description(&fixture, &claim, text, "after a restoring extension").await?;
         fixture.one().release(&claim).await?;
     }
     Ok(())

@@ -285,18 +285,12 @@ async fn a_node_that_forgot_grants_nothing(fixture: Fixture) -> TestResult {
 }
 
 async fn wait_until_unmarked(client: &Client) -> TestResult {
-    client
-        .eventually("a client that sees that the marker has gone", async || {
-            if let Err(violation) = client.probe().await {
-                return Ok(Err(violation.found));
-            }
-
-            match client.node.memory_status() {
-                MemoryStatus::Unmarked(_) => Ok(Ok(())),
-                _ => Ok(Err("a marker".to_owned())),
-            }
-        })
-        .await
+    let check = async || {
+        client.probe().await?;
+        ensure!(matches!(client.node.memory_status(), MemoryStatus::Unmarked(_)), "no marker"; "a marker");
+        Ok(())
+    };
+    client.until_ok("a client that sees that the marker has gone", check).await
 }
 
 async fn locks_outlive_a_restart(fixture: Fixture) -> TestResult {

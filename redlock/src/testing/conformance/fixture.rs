@@ -217,53 +217,42 @@ impl Fixture {
 
     /// Waits until both clients can use the store, and it grants.
     pub(super) async fn be_ready(&self) -> TestResult {
-        self.eventually("a store that answers both clients", async || {
-            for client in [&self.stage.one, &self.stage.other, &self.stage.elsewhere] {
-                let identity = match client.probe().await {
-                    Ok(identity) => identity,
-                    Err(violation) => return Ok(Err(violation.found)),
-                };
+        self.one().until_ok("a store that answers both clients", async || self.prepare_store().await).await
+    }
 
-                // A new etcd or ZooKeeper has a quarantine, but no marker.
-                if identity.id_status.is_some_and(IdStatus::is_quarantined)
-                    && let Err(violation) = self.stage.init(client).await
-                {
-                    return Ok(Err(violation.found));
-                }
+    async fn prepare_store(&self) -> TestResult {
+        for client in [&self.stage.one, &self.stage.other, &self.stage.elsewhere] {
+            // A new etcd or ZooKeeper has a quarantine, but no marker.
+            if client.probe().await?.id_status.is_some_and(IdStatus::is_quarantined) {
+                self.stage.init(client).await?;
             }
+        }
 
-            for client in [&self.stage.one, &self.stage.elsewhere] {
-                if self.stage.is_guarded() && !is_admitted(client.node.memory_status()) {
-                    let found = match self.stage.init(client).await {
-                        Ok(status) => format!("{status:?}"),
-                        Err(violation) => violation.found,
-                    };
-                    return Ok(Err(found));
-                }
+        for client in [&self.stage.one, &self.stage.elsewhere] {
+            if self.stage.is_guarded() && !is_admitted(client.node.memory_status()) {
+                let status = self.stage.init(client).await?;
+                return Err(Violation::new("an admitted node", format!("{status:?}")));
             }
+        }
 
-            Ok(self.agreed())
-        })
-        .await
+        self.expect_same_marker()
     }
 
     /// Waits until both clients know the marker that is there.
     pub(super) async fn agree(&self) -> TestResult {
-        self.eventually("both clients see the same marker", async || {
-            for client in [self.one(), self.other()] {
-                if let Err(violation) = client.probe().await {
-                    return Ok(Err(violation.found));
-                }
-            }
-            Ok(self.agreed())
-        })
-        .await
+        let check = async || {
+            self.one().probe().await?;
+            self.other().probe().await?;
+            self.expect_same_marker()
+        };
+        self.one().until_ok("both clients see the same marker", check).await
     }
 
-    fn agreed(&self) -> Result<(), String> {
+    fn expect_same_marker(&self) -> TestResult {
         let one = self.one().node.memory_status();
         let other = self.other().node.memory_status();
-        if one == other { Ok(()) } else { Err(format!("{one:?} and {other:?}")) }
+        ensure!(one == other, "the same marker"; "{one:?} and {other:?}");
+        Ok(())
     }
 }
 
