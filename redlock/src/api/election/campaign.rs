@@ -1,4 +1,5 @@
-//! Waits until a candidate may lead and has acquired the lock, and records why a campaign has failed.
+//! Waits until a candidate may lead and has acquired the lock, and records why a campaign has
+//! failed.
 
 use std::time::Duration;
 

@@ -36,10 +36,7 @@ impl CandidateText {
 
     /// Cuts the text to its maximum length, and replaces the separator `": "` in it.
     pub(super) fn new(text: &str) -> Self {
-        let mut end = text.len().min(Self::MAX_BYTES);
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
+        let end = text.floor_char_boundary(Self::MAX_BYTES);
 
         Self(text[..end].replace(": ", "; ").into())
     }

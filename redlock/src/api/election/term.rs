@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::announcement::Announcement;
 use super::candidate::Candidate;
-use super::error::{MAX_VALUE_BYTES, ProclaimError};
 use super::heartbeat::InUse;
 use crate::api::supervision::Report;
 use crate::{FencingToken, Held};
@@ -47,9 +46,6 @@ pub struct Term {
 }
 
 impl Term {
-    /// The longest value that can be [proclaimed](Term::proclaim), in bytes.
-    pub const MAX_VALUE_BYTES: usize = MAX_VALUE_BYTES;
-
     /// The number of this term, which is strictly greater for every later leader of this name. It
     /// is the [fencing token](Held::fencing_token) of the lock. Send it with every read and write
     /// of the protected resource, as [`FencingToken`] explains.
@@ -72,33 +68,6 @@ impl Term {
     /// campaign again.
     pub fn heartbeat(&self) {
         self.held.report(Report::Heartbeat);
-    }
-
-    /// Publishes a value, usually an address, to anyone who asks for the leader or observes the
-    /// election. This takes one round to the nodes. The value is stored there unencrypted until it
-    /// is replaced or the leadership ends. It can extend the leadership, as [`Held::describe`]
-    /// does.
-    ///
-    /// Cancel safe: if the future is dropped, some nodes may show the new value; all of them do
-    /// after the next renewal. Concurrent calls are carried out one after the other.
-    ///
-    /// # Errors
-    /// * [`ProclaimError::TooLong`] if the value exceeds [`Term::MAX_VALUE_BYTES`]. Nothing has
-    ///   changed.
-    /// * [`ProclaimError::Extend`] if the candidate does not lead, or if no quorum stored the value
-    ///   in time. In the second case, the next renewal tries again.
-    pub async fn proclaim(&self, value: impl AsRef<str>) -> Result<(), ProclaimError> {
-        let value = value.as_ref();
-        if value.len() > MAX_VALUE_BYTES {
-            return Err(ProclaimError::TooLong { bytes: value.len() });
-        }
-
-        Ok(self.announcement.proclaim(&self.held, value).await?)
-    }
-
-    /// Announces the leadership and its epoch on the nodes.
-    pub(super) async fn announce_win(&self) {
-        self.announcement.announce_win(&self.held).await;
     }
 }
 

@@ -1,5 +1,5 @@
-//! Turns an acquired lock into a leadership. Its work may begin only if the lock is still valid after
-//! everything that can take time.
+//! Turns an acquired lock into a leadership. Its work may begin only if the lock is still valid
+//! after everything that can take time.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The methods of [`LockGroups`] that take no lock: they show the groups, or pass a call on to them.
+//! The methods of [`LockGroups`] that take no lock: they show the groups, or pass a call on to
+//! them.
 
 use std::fmt;
 use std::time::Duration;

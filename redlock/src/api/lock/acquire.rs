@@ -1,18 +1,12 @@
-//! The ways to acquire one lock. Each restarts the lock's times and starts its period, before it
-//! delivers the guard.
+//! The public calls that acquire one lock. They repeat an attempt that gets a second chance.
 
 use std::time::Duration;
 
 use super::Lock;
-use super::request::Siblings;
-use super::several::acquire_in_order;
 use crate::api::cancel::run_under;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::compact::precompiled;
-use crate::engine::acquire::Position;
-use crate::engine::hold::error::ExtendError;
-use crate::id::Instant;
 
 impl Lock {
     /// Waits until the lock is held. There is no time limit unless
@@ -93,26 +87,6 @@ impl Lock {
         })
     }
 
-    /// Waits for the lock, and starts its period.
-    pub(super) async fn acquire_once(&self, started: Instant) -> Result<LockGuard, AcquireError> {
-        let deadline = self.wait_deadline(started);
-
-        // The minimum hold time and the renewal limit must count from the end of the wait. The code
-        // for several locks already restarts them, and starts over if the lock is lost meanwhile.
-        if self.has_times_to_restart() {
-            let guards = acquire_in_order(&[self], Some((started, deadline))).await;
-            return Ok(guards?.swap_remove(0));
-        }
-
-        let guard = self.acquire_until(started, deadline, Siblings::default()).await?;
-        if self.once_per.is_some() {
-            return self.start_period(guard).await;
-        }
-
-        LockGuard::deliver(std::slice::from_ref(&guard))?;
-        Ok(guard)
-    }
-
     /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else
     /// holds it.
     ///
@@ -158,33 +132,6 @@ impl Lock {
         })
     }
 
-    /// Makes one attempt, and starts the period.
-    async fn try_once(&self, started: Instant) -> Result<Option<LockGuard>, AcquireError> {
-        let guard = match &self.second {
-            None => self.try_here(started, Position::default()).await?,
-            Some(second) => self.try_both(second, started).await?,
-        };
-        let Some(guard) = guard else { return Ok(None) };
-
-        if self.has_times_to_restart() {
-            match LockGuard::restart_times(std::slice::from_ref(&guard)).await {
-                Ok(()) => {}
-                Err(ExtendError::Lost(_)) => return Ok(None),
-                Err(ExtendError::Released) => return Err(AcquireError::ShutDown),
-                Err(ExtendError::Failed { name, nodes }) => {
-                    return Err(AcquireError::unavailable(name, self.since(started), 1, nodes));
-                }
-            }
-        }
-
-        if self.once_per.is_some() {
-            return self.start_period(guard).await.map(Some);
-        }
-
-        LockGuard::deliver(std::slice::from_ref(&guard))?;
-        Ok(Some(guard))
-    }
-
     /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, or only
     /// its [stop margin](Lock::stop_margin) is left, the future of the work is dropped, which
     /// cancels it at its current await point. An admitted [step](Held::step) may finish unless the
@@ -222,14 +169,5 @@ impl Lock {
             let work = Box::pin(work(guard.held()));
             run_under(guard, work).await
         }
-    }
-
-    /// Whether the minimum hold time or the renewal limit can start counting before the caller gets
-    /// the guard, and must therefore be restarted.
-    ///
-    /// A minimum hold time starts with the request. For a lock in two groups, the first group's
-    /// renewal limit starts as soon as that group grants.
-    fn has_times_to_restart(&self) -> bool {
-        self.at_least.is_some() || (self.second.is_some() && self.renew_limit.is_some())
     }
 }

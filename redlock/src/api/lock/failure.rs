@@ -296,7 +296,8 @@ fn complete_votes(
 }
 
 impl Lock {
-    /// The error of a call that has `started` at this time, and could not start or reset its period.
+    /// The error of a call that has `started` at this time, and could not start or reset its
+    /// period.
     pub(super) fn period_error(&self, failure: PeriodFailure, started: Instant) -> AcquireError {
         match failure {
             PeriodFailure::NotDue(period) => AcquireError::NotDue(period),

@@ -6,6 +6,7 @@ use futures::future::{BoxFuture, join_all};
 
 use super::Lock;
 use super::collection::{Several, into_collection};
+use super::merge::merge_duplicates;
 use super::ordered::Ordered;
 use super::request::Siblings;
 use super::second_chance::second_chance;
@@ -14,7 +15,7 @@ use crate::api::guard::LockGuard;
 use crate::engine::acquire::pipeline::acquire_pipelined;
 use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;
-use crate::id::{Instant, LockName};
+use crate::id::Instant;
 use crate::{LockState, LostReason};
 
 impl Lock {
@@ -96,23 +97,6 @@ impl Lock {
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         Ok(into_collection::<S, _>(acquire_each(locks.into_iter().collect()).await?))
     }
-}
-
-/// Merges locks that have the same name and come from the same `Locks`.
-fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
-    let mut by_name: BTreeMap<LockName, Vec<Lock>> = BTreeMap::new();
-    for lock in locks {
-        let (_, name, _) = lock.validate()?;
-        let known = by_name.entry(name).or_default();
-
-        let merged = match known.iter().position(|earlier| earlier.has_same_source(&lock)) {
-            Some(index) => known.swap_remove(index).merged_with(&lock),
-            None => lock,
-        };
-        known.push(merged);
-    }
-
-    Ok(by_name.into_values().flatten().collect())
 }
 
 /// Sorts the locks by name and then by node addresses, and returns each with its original index.

@@ -109,15 +109,8 @@ impl Lock {
                 return Ok(None);
             };
 
-            match join(here, there).await {
-                Ok(guard) => Ok(Some(guard)),
-                Err(ExtendError::Failed { nodes, .. }) => {
-                    let waited = self.since(started);
-                    Err(AcquireError::unavailable(name, waited, 1, nodes))
-                }
-                // One of the two locks has ended in the meantime.
-                Err(_) => Ok(None),
-            }
+            // A single try is a call with a limit.
+            self.join_or_repeat([here, there], &name, started, 1, true).await
         })
     }
 }

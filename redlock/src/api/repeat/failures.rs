@@ -1,4 +1,5 @@
-//! The reaction to errors of repeating work: how long to back off, when to give up, and what to log.
+//! The reaction to errors of repeating work: how long to back off, when to give up, and what to
+//! log.
 
 use std::fmt::Display;
 use std::ops::ControlFlow;

@@ -1,5 +1,5 @@
-//! The role of a periodic job in the loop of repeating work: the cutoff, the record of a success and
-//! the release.
+//! The role of a periodic job in the loop of repeating work: the cutoff, the record of a success
+//! and the release.
 
 use std::time::Duration;
 
