@@ -6,8 +6,8 @@ use std::io;
 
 pub(super) const NAME: &str = "locker";
 
-/// What `RedisConfig::acl_rule` returns for the default prefix with the restart guard. A test of the
-/// library compares the two.
+/// What `RedisConfig::acl_rule` returns for the default prefix with the restart guard. A test of
+/// the library compares the two.
 const RULE: &str = "~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha \
     +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello";
 
