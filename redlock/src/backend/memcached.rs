@@ -42,6 +42,8 @@ use crate::backend::examine::findings;
 use crate::backend::settings::config_error::StoreConfigError;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
+#[cfg(doc)]
+use crate::node::NodeErrorKind;
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeFuture, NodeRequest,
