@@ -155,13 +155,14 @@
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/builder/unguardable.rs` | While the restart guard is on, no client starts with a built-in node that lacks it | | |
 //! | `api/lock/request.rs` | No TTL or hold time exceeds `maxExpiration`, so no validity does. Every quarantine depends on that | | |
+//! | `api/lock/deliver.rs`, `api/lock/merge.rs` | A guard is delivered only after its times are restarted and its period is recorded. Two requests for one lock get the stronger protection | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs`, `engine/hold/pending_release.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
-//! | `api/cancel.rs`, `api/repeat.rs`, `api/election/runner.rs`, `api/lock/schedule.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
+//! | `api/cancel.rs`, `api/repeat.rs`, `api/election/runner.rs`, `api/lock/schedule/role.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `api/step.rs`, `api/stop.rs`, `api/scope.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token. Each `run` around it knows of it | | |
-//! | `engine/core/shutdown.rs`, `engine/open_steps.rs`, `api/lock/second_chance.rs` | During a shutdown, only a running step takes further locks | `step_acquires` | `scenarios::transfer_during_deploy` |
+//! | `engine/core/shutdown.rs`, `engine/open_steps.rs`, `api/lock/in_step.rs` | During a shutdown, only a running step takes further locks | `step_acquires` | `scenarios::transfer_during_deploy` |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
@@ -170,9 +171,9 @@
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
 //! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs`, `engine/revoke/targets.rs` | Replies become a `Snapshot` | | |
 //! | `engine/strays.rs`, `engine/hold/holder.rs` | Only the keys of a stray owner are released, and a stamp is read as it was written | | `stored_form_of_a_stamp_is_stable` |
-//! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
+//! | `engine/period.rs`, `engine/period/register.rs`, `engine/period/copy.rs`, `engine/period/refill.rs`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
 //! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/examine.rs`, `engine/fleet/voting/rechecks.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
-//! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
+//! | `api/election/win.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!
 //! Every store must fulfil the contract in `node.rs`, which `testing::conformance` checks. The

@@ -8,12 +8,13 @@ use redlock_testkit::markdown;
 use crate::manual::{read, root};
 
 /// The files and folders whose texts reach users.
-const CITING: [&str; 6] = [
+const CITING: [&str; 7] = [
     "docker-compose.yml",
     "examples/deploy",
     "examples/src",
     "redlock/src",
     "redlock-cli/src",
+    "redlock-test-servers/src",
     "tests/chaos/src",
 ];
 
