@@ -29,7 +29,6 @@ const REDIS: ServerKind = ServerKind {
                password, and an IPv6 host in brackets",
     max_prefix: RedisConfig::MAX_PREFIX,
 };
-const SENTINEL_PORT: u16 = 26_379;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as
 /// a whole [Cluster](RedisConfig::cluster). The last two offer weaker guarantees.
@@ -83,7 +82,7 @@ impl RedisConfig {
         Self::of(Topology::Fixed, vec![server])
     }
 
-    fn of(topology: Topology, endpoints: Vec<Endpoint>) -> Self {
+    pub(super) fn of(topology: Topology, endpoints: Vec<Endpoint>) -> Self {
         Self {
             server: ServerConfig::new(&REDIS, endpoints),
             socket: None,
@@ -102,60 +101,6 @@ impl RedisConfig {
     /// A Redis on this machine, by the path of its Unix socket. Needs Linux or macOS.
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         Self { socket: Some(path.into()), ..Self::new("localhost") }
-    }
-
-    /// A master that Redis Sentinel monitors under the name `master_name`. `sentinels` are
-    /// `host[:port]`, with 26379 as the default port. [`tls`](RedisConfig::tls) applies to the
-    /// sentinels and the master. [`username`](RedisConfig::username) and
-    /// [`password`](RedisConfig::password) apply to the master. [`port`](RedisConfig::port) has no
-    /// effect.
-    ///
-    /// One sentinel is enough, because the node asks it for the others. The whole list is best,
-    /// because locks resume after a failover only once most of the listed sentinels reply. Give all
-    /// clients the same list.
-    ///
-    /// All sentinels are asked at every connection attempt, and periodically while connected. The
-    /// node connects to the master that most of them name, and uses it only if the server confirms
-    /// that it is a master.
-    ///
-    /// A grant only counts if none of the master's replicas has been promoted. Checking that costs
-    /// one more round trip. A renewal also waits for the replicas to acknowledge it, which needs a
-    /// second connection. So in a planned failover, the holder either follows the new master or
-    /// loses the lock before its key expires there. A replica that takes longer than a sixth of the
-    /// TTL, or longer than 1 s, is skipped with a warning.
-    ///
-    /// # What it does not guarantee
-    /// Replication is asynchronous, so **a failover can lose a lock that was granted**. With the
-    /// [restart guard](crate::LocksBuilder::restart_guard), the promoted replica refuses new locks
-    /// until any lost ones have expired, so a failover blocks locking for `maxExpiration`. Without
-    /// the guard, a lock can have two holders for up to its TTL.
-    ///
-    /// In either case, a replaced master that is still running, but cut off from its replicas,
-    /// keeps granting locks to clients that can reach only that master (split brain). If that must
-    /// not happen, use a quorum of independent masters ([`nodes`](crate::LocksBuilder::nodes)), or
-    /// have the protected resource check fencing tokens.
-    ///
-    /// ```
-    /// # use redlock::backend::redis::RedisConfig;
-    /// # fn main() -> Result<(), redlock::StoreConfigError> {
-    /// let config = RedisConfig::sentinel("mymaster", ["10.0.0.1:26379", "10.0.0.2:26379", "10.0.0.3:26379"])?
-    ///     .password("s3cret")
-    ///     .sentinel_password("an0ther");
-    /// assert_eq!(config.address(), "sentinel:mymaster@10.0.0.1:26379,10.0.0.2:26379,10.0.0.3:26379");
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`StoreConfigError`] if the name is empty, is a URL, has a control character or ends in a
-    /// space. Also if the list is empty, or contains a duplicate or invalid address.
-    pub fn sentinel(
-        master_name: impl Into<String>,
-        sentinels: impl IntoIterator<Item = impl AsRef<str>>,
-    ) -> Result<Self, StoreConfigError> {
-        let topology = Topology::sentinel(&master_name.into())?;
-        let sentinels =
-            Endpoint::parse_list(typos::without_last_comma(sentinels), SENTINEL_PORT, "sentinels")?;
-        Ok(Self::of(topology, sentinels))
     }
 
     /// A Redis Cluster as **one** node: each lock is stored on the master that serves its slot.
@@ -332,7 +277,9 @@ impl RedisConfig {
     pub fn address(&self) -> String {
         let server = match &self.topology {
             Topology::Fixed => self.server_address(),
-            Topology::Sentinel { master_name } => format!("sentinel:{master_name}@{}", self.server.address()),
+            Topology::Sentinel { master_name, .. } => {
+                format!("sentinel:{master_name}@{}", self.server.address())
+            }
             Topology::Cluster => format!("cluster:{}", self.server.address()),
         };
         match self.database() {
@@ -363,14 +310,9 @@ impl RedisConfig {
     /// The name by which the sentinels know the master.
     pub(crate) fn master_name(&self) -> Option<&str> {
         match &self.topology {
-            Topology::Sentinel { master_name } => Some(master_name),
+            Topology::Sentinel { master_name, .. } => Some(master_name),
             Topology::Fixed | Topology::Cluster => None,
         }
-    }
-
-    /// The listed sentinels.
-    pub(super) fn sentinels(&self) -> &[Endpoint] {
-        if self.topology.has_sentinels() { &self.server.endpoints } else { &[] }
     }
 
     /// The sentinels or seeds that are given as a host name rather than an IP address.

@@ -13,4 +13,5 @@ mod period;
 pub(super) mod reconnect;
 mod request;
 mod restart_guard;
+mod route_check;
 pub(super) mod wakeups;

@@ -2,10 +2,11 @@
 //! are loaded.
 //!
 //! [`handshake`] runs the steps in order, and [`state`] holds the result. [`preflight`] examines
-//! the server's settings.
+//! the server's settings. Sentinel and a Cluster add their own steps through [`failover`].
 
 pub(super) mod aof;
 mod carry_over;
+pub(super) mod failover;
 pub(super) mod handshake;
 pub(super) mod marker;
 pub(super) mod preflight;

@@ -5,7 +5,6 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use fred::interfaces::Resp3Frame;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -13,8 +12,11 @@ use futures::stream::FuturesUnordered;
 use super::map::Slots;
 use super::members::Members;
 use super::state::ClusterState;
+use crate::backend::connection::dial::Dialer;
 use crate::backend::fault::Fault;
-use crate::backend::redis::session::state::{MemberCheck, Session};
+use crate::backend::redis::session::failover::{Failover, Identification};
+use crate::backend::redis::session::state::Session;
+use crate::backend::redis::transport::connection::Connection;
 use crate::backend::settings::endpoint::{Endpoint, join};
 use crate::env::lock;
 use crate::node::{Cause, Code, Finding, NodeErrorKind, is_this_machine};
@@ -38,18 +40,23 @@ impl MemberIdentity {
     pub(super) fn new(cluster: &Arc<ClusterState>) -> Self {
         Self { cluster: Arc::downgrade(cluster), history: Mutex::default() }
     }
+
+    /// Returns `None` if a new connection should not ask for the slots.
+    fn dialer_for_slots(&self) -> Option<Arc<Dialer>> {
+        let cluster = self.cluster.upgrade()?;
+        (cluster.known_members().range_count() <= MAX_RANGES).then(|| Arc::clone(&cluster.dialer))
+    }
 }
 
-impl MemberCheck for MemberIdentity {
-    fn needs_slots(&self) -> bool {
-        self.cluster.upgrade().is_some_and(|cluster| cluster.known_members().range_count() <= MAX_RANGES)
+impl Failover for MemberIdentity {
+    fn identify<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Identification> {
+        Box::pin(async move {
+            let dialer = self.dialer_for_slots()?;
+            Some(dialer.timed("CLUSTER SLOTS", connection.command("CLUSTER", vec!["SLOTS".into()])).await)
+        })
     }
 
-    fn verify<'a>(
-        &'a self,
-        session: &'a Session,
-        slots: Option<Result<Resp3Frame, Fault>>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
+    fn verify<'a>(&'a self, session: &'a Session, slots: Identification) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let Some(cluster) = self.cluster.upgrade() else {
                 return Err(Fault::not_applied(NodeErrorKind::Unreachable, "the Cluster's node was dropped"));
@@ -91,7 +98,7 @@ impl MemberCheck for MemberIdentity {
             let member = ReachedMember {
                 mode,
                 ids: own.ids(),
-                was_confirmed: self.is_confirmed(),
+                was_confirmed: self.has_confirmed_member(),
                 is_loopback: is_this_machine(&address.host),
                 refused_for,
             };
@@ -114,7 +121,7 @@ impl MemberCheck for MemberIdentity {
         })
     }
 
-    fn is_confirmed(&self) -> bool {
+    fn has_confirmed_member(&self) -> bool {
         lock(&self.history).confirmed().is_some()
     }
 }
@@ -123,7 +130,7 @@ impl MemberCheck for MemberIdentity {
 pub(super) fn diagnose(cluster: &ClusterState) -> Option<Finding> {
     let mut unknown = Vec::new();
     for master in cluster.masters() {
-        let is_confirmed = master.state.member_check.as_ref().is_some_and(|check| check.is_confirmed());
+        let is_confirmed = master.failover.as_ref().is_some_and(|failover| failover.has_confirmed_member());
         if !is_confirmed && master.session().is_ok() {
             unknown.push(master.server());
         }

@@ -13,6 +13,7 @@ use crate::backend::connection::reconnect::{ConnectionState, max_pause};
 use crate::backend::connection::task::sleep;
 use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
+use crate::backend::redis::session::state::NodeState;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::id::Instant;
@@ -176,15 +177,11 @@ fn publish_conflict(state: &ClusterState, failure: Fault) {
 }
 
 fn start_master(state: &Arc<ClusterState>, master: &Endpoint) -> Arc<RedisNode> {
-    let config = state.config.at(master);
-    let check = Box::new(MemberIdentity::new(state));
-    let node = RedisNode::new(
-        config,
-        Arc::clone(&state.dialer),
-        Arc::clone(&state.env),
-        state.protections,
-        Some(check),
-    );
+    let mut shared = NodeState::new(state.config.at(master), Arc::clone(&state.dialer), state.protections);
+    // Most masters would reject the key with which preflight tests the permissions.
+    shared.reads_ahead = false;
+
+    let node = RedisNode::new(Arc::new(shared), Some(Arc::new(MemberIdentity::new(state))));
     node.start_connecting();
     node
 }

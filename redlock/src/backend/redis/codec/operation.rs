@@ -9,7 +9,7 @@ use super::readers::{Action, stored_description};
 use super::script_call::ScriptCall;
 use super::scripts::Script;
 use crate::id::OwnerToken;
-use crate::node::{Description, Ticket};
+use crate::node::{Description, LockMode, ReleaseRequest, Ticket};
 
 /// An operation on a lock, with its values converted to the units that the scripts use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,6 +84,25 @@ pub(crate) struct MinCounter {
 }
 
 impl Operation {
+    /// The operation that carries out a release.
+    pub(crate) fn release(request: &ReleaseRequest) -> Self {
+        let owner = request.owner;
+        if request.mode == LockMode::Shared {
+            return Self::ReleaseShared { owner };
+        }
+
+        // Settling an unanswered request needs the server's clock, which `ReleaseAndLeave` does
+        // not read. So use a release that does.
+        if request.unsettled.is_some() {
+            return Self::Release { owner, returns_clock: true };
+        }
+
+        match request.leaving {
+            Some(ticket) => Self::ReleaseAndLeave { owner, ticket },
+            None => Self::Release { owner, returns_clock: false },
+        }
+    }
+
     pub(crate) fn script(&self) -> Script {
         match self {
             Self::Acquire { .. } => Script::Acquire,

@@ -1,8 +1,14 @@
 //! How a node finds its server: at a fixed address, through sentinels, or through the members of a
 //! Cluster.
 
+use std::sync::Arc;
+
+use super::RedisConfig;
 use crate::backend::settings::config_error::StoreConfigError;
 use crate::backend::settings::typos;
+use crate::env::Env;
+use crate::node::Node;
+use crate::protections::Protections;
 
 /// How the server is found from the configured endpoints.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,20 +16,34 @@ pub(crate) enum Topology {
     /// The only endpoint is the master.
     Fixed,
     /// The endpoints are sentinels, which name the master.
-    Sentinel { master_name: String },
+    Sentinel { master_name: String, start: Starter },
     /// The master of each slot is found by asking the endpoints, and the other members that they report.
     Cluster,
 }
 
+/// Creates a node behind sentinels. A builder only reaches Sentinel's code through this pointer, so
+/// the linker can drop that code from a program that never configures sentinels.
+#[derive(Debug, Clone, Copy, Eq)]
+pub(crate) struct Starter(pub(crate) fn(RedisConfig, Arc<dyn Env>, Protections) -> Started);
+
+pub(crate) type Started = Result<Arc<dyn Node>, StoreConfigError>;
+
+impl PartialEq for Starter {
+    /// There is only one such function, but its address can differ between code units.
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
 impl Topology {
-    pub(crate) fn sentinel(master_name: &str) -> Result<Self, StoreConfigError> {
+    pub(crate) fn sentinel(master_name: &str, start: Starter) -> Result<Self, StoreConfigError> {
         let master_name = typos::trim(master_name).to_owned();
         if !is_master_name(&master_name) {
             let problem = "the name of the master is empty, is a URL, or has an invisible character; expected the \
                            name in the sentinels' own configuration (`sentinel monitor NAME ...`)";
             return Err(StoreConfigError::setting("masterName", problem));
         }
-        Ok(Self::Sentinel { master_name })
+        Ok(Self::Sentinel { master_name, start })
     }
 
     pub(crate) fn has_sentinels(&self) -> bool {
@@ -40,7 +60,6 @@ fn is_master_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::RedisConfig;
     use super::*;
 
     #[test]

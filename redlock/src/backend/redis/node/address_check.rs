@@ -14,7 +14,6 @@ use crate::backend::connection::dial::shared_name;
 use crate::backend::examine::diagnosis;
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::Server;
-use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::server_reads::read_server;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::{Connection, Peer};
@@ -92,9 +91,7 @@ pub(crate) async fn require_one_master(
 
 /// The address of this connection, if the other addresses of its host name have yet to be checked.
 fn unchecked_peer(state: &NodeState, connection: &Connection) -> Option<SocketAddr> {
-    // A server that sentinels or a Cluster have announced is compared with their description of it.
-    let is_announced = state.config.topology != Topology::Fixed || state.member_check.is_some();
-    if is_announced || state.is_name_checked.load(Ordering::Relaxed) {
+    if state.is_name_checked.load(Ordering::Relaxed) {
         return None;
     }
 

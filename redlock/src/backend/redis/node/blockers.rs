@@ -50,6 +50,6 @@ impl RedisNode {
 
         let (ahead, _) = self.call_script(&session, Script::Overflow, call, Returned::ahead).await?;
         let Some(ahead) = ahead else { return Ok(completed()) };
-        self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await
+        self.wakeups.watch(&self.state.address, keys.left(&ahead), Until::Set).await
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
         if matches!(listed, Listed::Periods(_)) && is_scan_denied(&node, &session).await {
             let failure = Fault::not_applied(NodeErrorKind::Denied, "the user may not run SCAN");
             return Err(
-                with_scan_hint(failure.with_cause(Cause::NoPermission), listed).to_error(&node.address)
+                with_scan_hint(failure.with_cause(Cause::NoPermission), listed).to_error(&node.state.address)
             );
         }
         page(node, session, listed, Value::from("0")).await
@@ -60,7 +60,7 @@ async fn is_scan_denied(node: &RedisNode, session: &Session) -> bool {
 fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
     Box::pin(async move {
         let scanned = scan(&node.state.config, &session.connection, listed, cursor)
-            .map_err(|failure| failure.to_error(&node.address));
+            .map_err(|failure| failure.to_error(&node.state.address));
 
         // SCAN would not reveal a flush, so the last step needs a probe after it. Any step may be
         // the last, so each is followed by one in the same pipeline.

@@ -60,12 +60,14 @@ impl RedisNode {
             Outcome::Replied(ScriptReply::Returned(_)) => self.unmarked(),
             Outcome::Replied(ScriptReply::Refused(text)) => self.refused(session, script, &text),
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
-            Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
+            Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => {
+                why.to_error(&self.state.address)
+            }
             Outcome::NotSent(why) => self.not_connected(&why.to_string()).with_cause(why.cause),
             Outcome::Lost(why) => self.disconnected(&why).with_cause(cause_of_loss(session)),
             Outcome::GivenUp(waited) => {
                 let detail = format!("no reply within {waited:.1?}");
-                NodeError::maybe_applied(&self.address, NodeErrorKind::Timeout, detail)
+                NodeError::maybe_applied(&self.state.address, NodeErrorKind::Timeout, detail)
             }
         }
     }
@@ -75,7 +77,7 @@ impl RedisNode {
         if let Some(why) = session.connection.script_refusal()
             && has_reason(text, "NOSCRIPT")
         {
-            return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
+            return why.about(UNKNOWN_SCRIPTS).to_error(&self.state.address);
         }
 
         // The connection has now detected the sharding, and will keep each request within one slot.
@@ -84,20 +86,20 @@ impl RedisNode {
         if has_reason(text, "CROSSSLOT") && !self.state.config.restart_guard {
             let detail =
                 "the server is sharded (CROSSSLOT); from now on, each request uses a single hash slot";
-            return Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.address);
+            return Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.state.address);
         }
 
-        refused_by_server(&self.address, script.name(), text, || acl::rule(&self.state.config))
+        refused_by_server(&self.state.address, script.name(), text, || acl::rule(&self.state.config))
     }
 
     pub(crate) fn not_connected(&self, why: &str) -> NodeError {
         let detail = format!("not connected: {why}");
-        NodeError::not_applied(&self.address, NodeErrorKind::Unreachable, detail)
+        NodeError::not_applied(&self.state.address, NodeErrorKind::Unreachable, detail)
     }
 
     pub(crate) fn disconnected(&self, why: &str) -> NodeError {
         let detail = format!("the connection ended before the reply: {why}");
-        NodeError::maybe_applied(&self.address, NodeErrorKind::Disconnected, detail)
+        NodeError::maybe_applied(&self.state.address, NodeErrorKind::Disconnected, detail)
     }
 
     /// The error for a request that had no effect because the server's marker is not the expected
@@ -108,10 +110,10 @@ impl RedisNode {
                 "it is new, restarted or flushed, and its marker cannot be written: {}",
                 error.detail
             );
-            return NodeError::not_applied(&self.address, error.kind, detail).with_cause(error.cause);
+            return NodeError::not_applied(&self.state.address, error.kind, detail).with_cause(error.cause);
         }
         let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
-        Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.address)
+        Fault::not_applied(NodeErrorKind::NotReady, detail).to_error(&self.state.address)
     }
 
     /// Closes the connection after a malformed reply, and returns the error for that reply.
@@ -119,6 +121,6 @@ impl RedisNode {
         session.connection.control.send(ControlRequest::Close);
         let detail =
             format!("the reply to {} is malformed: {}; is this Redis or Valkey?", script.name(), why.0);
-        NodeError::maybe_applied(&self.address, NodeErrorKind::Protocol, detail)
+        NodeError::maybe_applied(&self.state.address, NodeErrorKind::Protocol, detail)
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! A record is valid in any incarnation of the server, so these requests ignore the restart guard.
 
-use std::sync::{Arc, Weak};
-
 use fred::interfaces::Resp3Frame;
 
 use crate::backend::fault::Fault;
@@ -14,7 +12,6 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::config::acl;
-use crate::backend::redis::sentinel::{confirm_writes, track_period};
 use crate::backend::redis::session::state::Session;
 use crate::id::millis_up;
 use crate::node::{Cause, Effect, NodeError, PeriodRecord, PeriodRequest};
@@ -25,35 +22,18 @@ impl RedisNode {
         prefix: &str,
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
-        let to_error = |failure| acl::with_rule(failure, &self.state.config).to_error(&self.address);
+        let to_error = |failure| acl::with_rule(failure, &self.state.config).to_error(&self.state.address);
         // Wait for the first connection attempt. A new process can get its lock before a distant
         // node has connected, and that node should get the record too.
         let session = self.state.connectivity.first().await.map_err(to_error)?;
         let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
         let stored = self.retry_on_noscript(&session, send).await?;
 
-        let Some(write) = &request.write else { return Ok(stored) };
-        if !self.state.config.topology.has_sentinels() {
-            return Ok(stored);
-        }
-
-        // During a planned failover, the old master still accepts writes but no longer replicates
-        // them. Track this write, so that it can be repeated on the new master.
-        if let Some(hold) = write.hold.as_ref().and_then(Weak::upgrade) {
-            track_period(
-                &self.state,
-                Arc::clone(&session),
-                self.period_call(&session, prefix, &request),
-                hold,
-            );
-        }
-
-        // Only confirm a write that ends the period, or follows its job. Recording a start must not
-        // fail here: the new master gets the record anyway, so the job would be skipped for a whole
-        // period.
-        let ends_period = write.record.due == 0;
-        if ends_period || write.is_success {
-            let confirmed = confirm_writes(&self.state, &session).await;
+        if let Some(failover) = &self.failover
+            && let Some(write) = &request.write
+        {
+            let call = self.period_call(&session, prefix, &request);
+            let confirmed = failover.confirm_period(&session, write, call).await;
             confirmed.map_err(|failure| to_error(failure.with_effect(Effect::Unknown)))?;
         }
         Ok(stored)

@@ -1,6 +1,6 @@
 //! Turns the requests of a node into script calls, and passes their replies to a callback.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -14,14 +14,13 @@ use crate::backend::redis::codec::readers::Action;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::{Guard, Script};
-use crate::backend::redis::sentinel::{VoteContext, send_confirmed, track_release};
 use crate::backend::redis::session::script_loading;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Request;
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::{
     AcquireRequest, ExtendRequest, Inspection, LockMode, NodeError, NodeFuture, NodeRequest, QueuePlace,
-    Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
+    Raise, RaiseRequest, ReleaseRequest, Reply, ReplyTo, RevokeRequest,
 };
 
 /// Stands for "no timeout" where an `Option` would take more space.
@@ -42,36 +41,52 @@ impl RedisNode {
         self.submit_attempt(request, Attempt { give_up_at, repeats: 0 });
     }
 
+    /// Sends a request on the current session, or fails it if there is none.
+    pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
+        let session = match self.session() {
+            Ok(session) => session,
+            Err(error) => return fail(request, error),
+        };
+
+        let send = |request| self.send_request(&session, request, attempt);
+        match &self.failover {
+            None => send(request),
+            Some(failover) => Arc::clone(failover).send(&session, request, attempt.give_up_at, &send),
+        }
+    }
+
     /// Encodes and sends a request. Requests that can create a lock do not get a [`Repeat`],
     /// because the repeat could run after the lock's release.
-    pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
+    fn send_request(self: &Arc<Self>, session: &Arc<Session>, request: NodeRequest, attempt: Attempt) {
         match request {
-            NodeRequest::Acquire(request, callback) => {
-                let context = VoteContext::of_grant(request.ttl);
-                let encoded = self.encode_acquire(&request);
-                self.send_vote(&request.name, encoded, context, attempt, None, callback);
+            NodeRequest::Acquire(request, reply_to) => {
+                let encoded = self.encode_acquire(session, &request);
+                self.send_vote(session, &request.name, encoded, attempt, None, reply_to);
             }
-            NodeRequest::Extend(request, callback) => {
+            NodeRequest::Extend(request, reply_to) => {
                 let name = request.name.clone();
                 let encoded = self.encode_extend(&request);
-                let context = VoteContext::of_renewal(&request);
 
                 let repeat: Option<Repeat> = if request.restore {
                     None
                 } else {
                     Some(Box::new(|to| NodeRequest::Extend(request, to)))
                 };
-                self.send_vote(&name, encoded, context, attempt, repeat, callback);
+                self.send_vote(session, &name, encoded, attempt, repeat, reply_to);
             }
-            NodeRequest::Raise(request, callback) => {
+            NodeRequest::Raise(request, reply_to) => {
                 let name = request.name.clone();
                 let encoded = self.encode_raise(&request);
-                let context = VoteContext::of_grant(request.ttl);
 
                 let repeat: Repeat = Box::new(|to| NodeRequest::Raise(request, to));
-                self.send_vote(&name, encoded, context, attempt, Some(repeat), callback);
+                self.send_vote(session, &name, encoded, attempt, Some(repeat), reply_to);
             }
-            NodeRequest::Release(request, callback) => self.send_release(&request, attempt, callback),
+            NodeRequest::Release(request, reply_to) => {
+                let ReleaseRequest { ref name, owner, unsettled, .. } = request;
+                let release =
+                    |origin| Callback::Release { origin, name: name.clone(), owner, unsettled, reply_to };
+                self.send_script(session, name, Operation::release(&request), attempt, release);
+            }
         }
     }
 
@@ -97,60 +112,21 @@ impl RedisNode {
 
     fn send_vote(
         self: &Arc<Self>,
+        session: &Arc<Session>,
         name: &LockName,
-        encoded: Result<(Arc<Session>, Operation), NodeError>,
-        context: VoteContext,
+        encoded: Result<Operation, NodeError>,
         attempt: Attempt,
         repeat: Option<Repeat>,
-        callback: ReplyTo<Reply>,
+        reply_to: ReplyTo<Reply>,
     ) {
-        let (session, operation) = match encoded {
-            Ok(encoded) => encoded,
-            Err(error) => return callback(Err(error)),
+        let operation = match encoded {
+            Ok(operation) => operation,
+            Err(error) => return reply_to(Err(error)),
         };
 
         let proposed = operation.counter();
-        send_confirmed(
-            &self.state,
-            &self.address,
-            &session,
-            context,
-            attempt.give_up_at,
-            callback,
-            |reply_to| {
-                let vote = |origin| Callback::Vote { origin, proposed, repeat, reply_to };
-                self.send_script(&session, name, operation, attempt, vote);
-            },
-        );
-    }
-
-    fn send_release(
-        self: &Arc<Self>,
-        request: &ReleaseRequest,
-        attempt: Attempt,
-        callback: ReplyTo<Released>,
-    ) {
-        let session = match self.session() {
-            Ok(session) => session,
-            Err(error) => return callback(Err(error)),
-        };
-
-        // Upgrade the shutdown hold before sending, because the reply may arrive immediately and
-        // drop the caller's reference.
-        let hold = request.hold.as_ref().and_then(Weak::upgrade);
-
-        let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
-        self.send_script(&session, name, encode_release(request), attempt, |origin| Callback::Release {
-            origin,
-            name: name.clone(),
-            owner,
-            unsettled,
-            reply_to: callback,
-        });
-
-        if let Some(hold) = hold {
-            track_release(&self.state, session, name.clone(), encode_release(request), hold);
-        }
+        let vote = |origin| Callback::Vote { origin, proposed, repeat, reply_to };
+        self.send_script(session, name, operation, attempt, vote);
     }
 
     pub(crate) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
@@ -236,20 +212,18 @@ impl RedisNode {
         Ok((value, clock))
     }
 
-    fn encode_acquire(&self, request: &AcquireRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+    fn encode_acquire(&self, session: &Session, request: &AcquireRequest) -> Result<Operation, NodeError> {
         let &AcquireRequest { owner, ttl, deadline, fence, .. } = request;
         let description = request.description.clone();
-        let session = self.session()?;
 
         let silence = self.state.ttls.validate_silence(ttl, || session.connection.replies());
-        silence.map_err(|failure| failure.to_error(&self.address))?;
+        silence.map_err(|failure| failure.to_error(&self.state.address))?;
 
         let terms = self.terms(owner, ttl, deadline)?;
         if request.mode == LockMode::Shared {
             let fence = fence.map(|fence| min_counter(ttl, &Raise::new(fence.hint, fence.retention)));
             let ticket = request.place.as_ref().map(|place| place.ticket);
-            let operation = Operation::Shared { action: Action::Acquire, terms, fence, description, ticket };
-            return Ok((session, operation));
+            return Ok(Operation::Shared { action: Action::Acquire, terms, fence, description, ticket });
         }
 
         let fence = fence.map(|fence| {
@@ -257,8 +231,8 @@ impl RedisNode {
             let last = fence.hint.min(FencingToken::MAX).saturating_add(span - 1);
             TokenSpan { keep: counter_ttl(ttl, fence.retention), last, span, description }
         });
-        let queue = self.encode_place(&session, request);
-        Ok((session, Operation::Acquire { terms, fence, queue }))
+        let queue = self.encode_place(session, request);
+        Ok(Operation::Acquire { terms, fence, queue })
     }
 
     /// Encodes the request's place in a wait queue. Returns `None` if it has none, or if the script
@@ -277,22 +251,20 @@ impl RedisNode {
         Some(Queued { other_key, ticket: place.ticket })
     }
 
-    fn encode_extend(&self, request: &ExtendRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+    fn encode_extend(&self, request: &ExtendRequest) -> Result<Operation, NodeError> {
         let &ExtendRequest { owner, ttl, deadline, fence, restore, .. } = request;
         let description = request.description.clone();
-        let session = self.session()?;
         let terms = self.terms(owner, ttl, deadline)?;
         if request.mode == LockMode::Shared {
             let action = if restore { Action::Restore } else { Action::Extend };
             let fence = fence.map(|fence| min_counter(ttl, &fence));
-            return Ok((session, Operation::Shared { action, terms, fence, description, ticket: None }));
+            return Ok(Operation::Shared { action, terms, fence, description, ticket: None });
         }
         let fence = fence.map(|fence| MinCounter { description, ..min_counter(ttl, &fence) });
-        Ok((session, Operation::Extend { terms, fence, restore }))
+        Ok(Operation::Extend { terms, fence, restore })
     }
 
-    fn encode_raise(&self, request: &RaiseRequest) -> Result<(Arc<Session>, Operation), NodeError> {
-        let session = self.session()?;
+    fn encode_raise(&self, request: &RaiseRequest) -> Result<Operation, NodeError> {
         let terms = self.terms(request.owner, request.ttl, request.deadline)?;
         let fence = min_counter(request.ttl, &request.fence);
 
@@ -306,7 +278,7 @@ impl RedisNode {
                 ticket: None,
             },
         };
-        Ok((session, operation))
+        Ok(operation)
     }
 
     /// Replaces an owner by its tombstone.
@@ -329,7 +301,7 @@ impl RedisNode {
         let guard = Guard::of(&session.marker);
         let text = Script::Revoke.render(&session.server.run_id, guard, &self.state.protections);
         let hash = script_loading::load(&session.connection, session.server.bind(text)).await;
-        let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
+        let hash = hash.map_err(|failure| failure.to_error(&self.state.address))?;
 
         // The script takes the same arguments as a raise, so encode it as one.
         let fence = MinCounter { description, ..min_counter(ttl, &Raise::new(0, retention)) };
@@ -358,6 +330,16 @@ impl RedisNode {
     }
 }
 
+#[cold]
+fn fail(request: NodeRequest, error: NodeError) {
+    match request {
+        NodeRequest::Acquire(_, reply_to)
+        | NodeRequest::Extend(_, reply_to)
+        | NodeRequest::Raise(_, reply_to) => reply_to(Err(error)),
+        NodeRequest::Release(_, reply_to) => reply_to(Err(error)),
+    }
+}
+
 fn min_counter(ttl: Ttl, raise: &Raise) -> MinCounter {
     MinCounter {
         keep: counter_ttl(ttl, raise.retention),
@@ -375,24 +357,6 @@ fn counter_ttl(ttl: Ttl, retention: Duration) -> u64 {
     millis_up(ttl.get().saturating_add(retention).saturating_add(SKEW_ALLOWANCE).min(MAX_TTL))
 }
 
-fn encode_release(request: &ReleaseRequest) -> Operation {
-    let owner = request.owner;
-    if request.mode == LockMode::Shared {
-        return Operation::ReleaseShared { owner };
-    }
-
-    // Settling an unanswered request needs the server's clock, which `ReleaseAndLeave` does not
-    // read. So use a release that does.
-    if request.unsettled.is_some() {
-        return Operation::Release { owner, returns_clock: true };
-    }
-
-    match request.leaving {
-        Some(ticket) => Operation::ReleaseAndLeave { owner, ticket },
-        None => Operation::Release { owner, returns_clock: false },
-    }
-}
-
 #[cfg(test)]
 mod tests {
 
@@ -408,7 +372,7 @@ mod tests {
 
         for (span, last) in [(0, 100), (10, 109)] {
             request.fence = Some(Fence::new(100, span, 60 * SECOND));
-            let (_, operation) = node.encode_acquire(&request).unwrap();
+            let operation = node.encode_acquire(&node.session().unwrap(), &request).unwrap();
 
             let terms = Terms { owner: OWNER, ttl: 10_000, deadline: START_MICROS };
             let fence = Some(TokenSpan { keep: 72_000, last, span: span.max(1), description: None });

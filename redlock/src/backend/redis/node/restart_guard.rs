@@ -11,7 +11,6 @@ use crate::backend::marker::marker_text;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::scripts::Script;
-use crate::backend::redis::sentinel;
 use crate::backend::redis::session::marker::{Marker, MarkerUpdate, probe_call};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::session::{aof, roster, server_reads};
@@ -52,7 +51,7 @@ impl RedisNode {
             Err(error) => return Err(error),
         };
 
-        let roster = roster.map_err(|failure| failure.to_error(&self.address))?;
+        let roster = roster.map_err(|failure| failure.to_error(&self.state.address))?;
         Ok(Identity { roster, ..identity })
     }
 
@@ -82,12 +81,12 @@ impl RedisNode {
     ) -> BoxFuture<'a, Result<Identity, NodeError>> {
         Box::pin(async move {
             let server = server_reads::read_server(&session.connection).await;
-            let server = server.map_err(|failure| failure.to_error(&self.address))?;
+            let server = server.map_err(|failure| failure.to_error(&self.state.address))?;
 
             let mut mode = session.aof;
             if self.state.config.trust_aof && session.marker != Marker::Unguarded {
                 let settings = aof::read_settings(&session.connection).await;
-                mode = settings.map_err(|failure| failure.to_error(&self.address))?.mode(&server);
+                mode = settings.map_err(|failure| failure.to_error(&self.state.address))?.mode(&server);
             }
 
             // Set up a new session if anything has changed. A proxy may have switched to another
@@ -114,8 +113,11 @@ impl RedisNode {
         };
 
         // A new marker starts the quarantine that the locks of a former master rely on.
-        if text.is_none() && matches!(request.mark, Mark::Quarantine { .. }) {
-            sentinel::allow_marker(&self.state).map_err(|failure| failure.to_error(&self.address))?;
+        if text.is_none()
+            && matches!(request.mark, Mark::Quarantine { .. })
+            && let Some(failover) = &self.failover
+        {
+            failover.allow_marker().map_err(|failure| failure.to_error(&self.state.address))?;
         }
 
         // Do not count the server's uptime towards the quarantine, because a flush loses data

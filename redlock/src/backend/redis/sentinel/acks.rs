@@ -10,15 +10,14 @@ use std::time::Duration;
 use fred::types::Value;
 use futures::future::BoxFuture;
 
+use super::SentinelState;
 use super::query_timeout;
 use super::warnings::{Risk, warn};
 use crate::backend::connection::task::{sleep, within};
 use crate::backend::fault::Fault;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::session::script_loading;
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
-use crate::backend::redis::transport::login;
 use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
@@ -36,17 +35,17 @@ pub(super) fn wait_arguments() -> Vec<Value> {
 }
 
 /// Requests acknowledgements whenever a renewal waits for them.
-pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -> ! {
+pub(super) async fn request_on_demand(state: &SentinelState, master: &RedisConfig) -> ! {
     let mut kept: Option<ConnectionGuard> = None;
-    let mut attempted_at = state.env.now();
+    let mut attempted_at = state.node.env.now();
     loop {
         state.failover.acks_due.notified().await;
 
         let is_refused = state.failover.master().refuses_wait;
-        if is_refused && state.env.now().saturating_since(attempted_at) < REFUSAL_PAUSE {
+        if is_refused && state.node.env.now().saturating_since(attempted_at) < REFUSAL_PAUSE {
             continue;
         }
-        attempted_at = state.env.now();
+        attempted_at = state.node.env.now();
 
         // Try again, because the permission may have been granted in the meantime. If not, the
         // earlier warning still applies.
@@ -67,7 +66,7 @@ pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -
 
         kept = request_on_new_connection(state, master).await;
         if kept.is_none() {
-            sleep(&*state.env, RETRY_PAUSE).await;
+            sleep(&*state.node.env, RETRY_PAUSE).await;
         }
     }
 }
@@ -75,7 +74,7 @@ pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -
 /// Connects and requests acknowledgements once. Returns the connection, or logs a warning and
 /// returns `None`.
 pub(super) fn request_on_new_connection<'a>(
-    state: &'a NodeState,
+    state: &'a SentinelState,
     master: &'a RedisConfig,
 ) -> BoxFuture<'a, Option<ConnectionGuard>> {
     Box::pin(async move {
@@ -96,25 +95,26 @@ pub(super) fn request_on_new_connection<'a>(
 }
 
 /// Lets renewals proceed without waiting for acknowledgements, until a later `WAIT` succeeds.
-pub(super) fn give_up(state: &NodeState, cause: Risk) {
+pub(super) fn give_up(state: &SentinelState, cause: Risk) {
     state.failover.master().refuses_wait = true;
     warn(state, cause);
 }
 
-async fn connect_and_send_wait(state: &NodeState, master: &RedisConfig) -> Result<ConnectionGuard, Fault> {
-    let credentials = login::credentials(&state.dialer, master).await?;
-    let opened = ConnectionGuard::open(&state.dialer, master, credentials.as_ref()).await?;
-
+async fn connect_and_send_wait(
+    state: &SentinelState,
+    master: &RedisConfig,
+) -> Result<ConnectionGuard, Fault> {
+    let opened = ConnectionGuard::open(&state.node.dialer, master).await?;
     send_wait(state, &opened).await?;
     Ok(opened)
 }
 
-async fn send_wait(state: &NodeState, opened: &ConnectionGuard) -> Result<(), Fault> {
+async fn send_wait(state: &SentinelState, opened: &ConnectionGuard) -> Result<(), Fault> {
     // The main connection keeps `echo.lua` loaded, so this one can rely on it.
     script_loading::expect_echo(&opened.connection);
 
     let timeout = query_timeout(state);
-    match within(&*state.env, timeout, opened.connection.command("WAIT", wait_arguments())).await {
+    match within(&*state.node.env, timeout, opened.connection.command("WAIT", wait_arguments())).await {
         Some(reply) => reply.map(drop),
         None => Err(Fault::not_applied(NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))),
     }

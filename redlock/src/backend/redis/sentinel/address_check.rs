@@ -9,10 +9,9 @@ use futures::future::join;
 
 use super::agreement::WORDING;
 use super::failover_check::check_failover;
-use super::{claims, query_one};
+use super::{SentinelState, claims, query_one};
 use crate::backend::connection::addresses;
 use crate::backend::examine::diagnosis;
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::{Code, Diagnosis, Finding};
@@ -38,8 +37,8 @@ impl StoreIdentity for Sample {
     }
 }
 
-pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
-    diagnosis::on_io_thread(&state.env, state, |state, locks| {
+pub(super) fn address_check(state: &Arc<SentinelState>) -> Diagnosis {
+    diagnosis::on_io_thread(&state.node.env, state, |state, locks| {
         Box::pin(async move {
             // Run both concurrently, because each of them would wait for a sentinel that does not
             // reply.
@@ -51,15 +50,15 @@ pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
     })
 }
 
-async fn compare_sentinels(state: &NodeState) -> Vec<Finding> {
-    let Some(master_name) = state.config.master_name() else { return Vec::new() };
-    let sentinels = state.config.sentinels();
+async fn compare_sentinels(state: &SentinelState) -> Vec<Finding> {
+    let sentinels = state.sentinels();
 
     let warnings = &Mutex::default();
-    let mut findings = addresses::compare_all(&state.dialer, &WORDING, sentinels, |sentinel, address| {
-        Box::pin(identify(state, master_name, sentinel, address, warnings))
-    })
-    .await;
+    let mut findings =
+        addresses::compare_all(&state.node.dialer, &WORDING, sentinels, |sentinel, address| {
+            Box::pin(identify(state, sentinel, address, warnings))
+        })
+        .await;
 
     findings
         .extend(lock(warnings).iter().map(|what| Code::SentinelDisagrees.warning(what).with_advice(ADVICE)));
@@ -69,20 +68,20 @@ async fn compare_sentinels(state: &NodeState) -> Vec<Finding> {
 /// Returns a sentinel's claim about the master. If it has no running master, it cannot contradict
 /// the others, so this only adds a warning.
 async fn identify(
-    state: &NodeState,
-    master_name: &str,
+    state: &SentinelState,
     sentinel: &Endpoint,
     address: SocketAddr,
     warnings: &Mutex<BTreeSet<String>>,
 ) -> Option<Sample> {
-    let reply = query_one(state, master_name, sentinel, true).await.ok()?;
+    let master_name = &state.master_name;
+    let reply = query_one(state, sentinel, true).await.ok()?;
     let Some(master) = reply.master else {
         lock(warnings).insert(format!("the sentinel {sentinel} knows no master called `{master_name}`"));
         return None;
     };
 
     let replicas = reply.replicas.unwrap_or_default();
-    let claim = claims::collect(state, master_name, sentinel, vec![address], &master, &replicas).await;
+    let claim = claims::collect(state, sentinel, vec![address], &master, &replicas).await;
     if claim.is_gone() {
         lock(warnings)
             .insert(format!("the sentinel {sentinel} names {}, which is down or a replica", claim.master));

@@ -6,10 +6,9 @@ use std::sync::Mutex;
 use futures::future::join_all;
 use tokio::sync::Notify;
 
-use super::{Naming, Replies, WaitFor, brief_timeout, claims, query_all, query_one};
+use super::{Naming, Replies, SentinelState, WaitFor, brief_timeout, claims, query_all, query_one};
 use crate::backend::connection::addresses::{StrayLog, Wording};
 use crate::backend::fault::Fault;
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
@@ -34,19 +33,17 @@ pub(super) struct Dissent {
 }
 
 /// Chooses the master for a new connection, and records its replicas.
-pub(super) async fn choose(
-    state: &NodeState,
-    master_name: &str,
-    sentinels: &[Endpoint],
-) -> Result<Endpoint, Fault> {
+pub(super) async fn choose(state: &SentinelState) -> Result<Endpoint, Fault> {
+    let sentinels = state.sentinels();
+
     // A new client does not wait long for unlisted sentinels, which it may be unable to reach. If
     // they overrule the listed ones later, it connects again, and must then hear them out.
     let is_first = state.failover.current().is_none();
     let wait = if is_first { WaitFor::ListedMajority(brief_timeout(state)) } else { WaitFor::Majority(None) };
 
-    let chosen_at = state.env.now();
-    let mut replies = query_all(state, master_name, sentinels, true, wait).await;
-    leave_out_strays(state, sentinels, &mut replies);
+    let chosen_at = state.node.env.now();
+    let mut replies = query_all(state, true, wait).await;
+    leave_out_strays(state, &mut replies);
 
     let named = match replies.named_by_majority().or_else(|| replies.undisputed()) {
         Some(named) => Some(replies.master_in_group_of(&named).unwrap_or(named)),
@@ -58,10 +55,10 @@ pub(super) async fn choose(
     let (master, aliases, replaced) = match named {
         Some(master) => (master, Vec::new(), Vec::new()),
         None if replies.namings.is_empty() => {
-            return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
+            return Err(Box::pin(replies.rest.explain(state)).await);
         }
         None => {
-            let comparison = Box::pin(Comparison::run(state, master_name, sentinels, &replies)).await;
+            let comparison = Box::pin(Comparison::run(state, &replies)).await;
             let chosen = comparison.chosen(sentinels)?;
             (chosen.master.clone(), comparison.aliases_of(chosen), comparison.outdated_by(chosen))
         }
@@ -87,18 +84,13 @@ pub(super) async fn choose(
 }
 
 /// Completes when the sentinels contradict each other, or only strays name the `current` master.
-pub(super) async fn until_contradicted(
-    state: &NodeState,
-    master_name: &str,
-    sentinels: &[Endpoint],
-    current: &Endpoint,
-) -> Fault {
+pub(super) async fn until_contradicted(state: &SentinelState, current: &Endpoint) -> Fault {
+    let sentinels = state.sentinels();
     let dissent = &state.failover.dissent;
 
     // We connected without waiting for these sentinels, so ask them again now.
     let unconfirmed = lock(&dissent.unconfirmed).clone();
-    let queries =
-        unconfirmed.into_iter().map(|index| query_one(state, master_name, &sentinels[index], false));
+    let queries = unconfirmed.into_iter().map(|index| query_one(state, &sentinels[index], false));
     let late_replies = join_all(queries).await;
     if late_replies.iter().flatten().any(|reply| reply.names_other_than(current)) {
         dissent.seen.notify_one();
@@ -107,13 +99,13 @@ pub(super) async fn until_contradicted(
     loop {
         dissent.seen.notified().await;
 
-        let mut replies = query_all(state, master_name, sentinels, true, WaitFor::Listed(None)).await;
-        leave_out_strays(state, sentinels, &mut replies);
+        let mut replies = query_all(state, true, WaitFor::Listed(None)).await;
+        leave_out_strays(state, &mut replies);
         if replies.undisputed().is_some() {
             continue;
         }
 
-        let comparison = Comparison::run(state, master_name, sentinels, &replies).await;
+        let comparison = Comparison::run(state, &replies).await;
         if comparison.strays().iter().any(|(_, master)| master == current) {
             return Fault::not_applied(NodeErrorKind::Unreachable, "most sentinels monitor another master");
         }
@@ -129,7 +121,7 @@ pub(super) async fn until_contradicted(
 }
 
 /// Turns the replies of known strays into failures, unless a majority now names their master too.
-fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Replies) {
+fn leave_out_strays(state: &SentinelState, replies: &mut Replies) {
     let mut strays = lock(&state.failover.dissent.strays);
     if let Some(agreed) = replies.named_by_majority() {
         strays.readmit(&agreed);
@@ -140,7 +132,7 @@ fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Rep
         let detail =
             format!("left out, because most sentinels do not agree that the master is {}", stray.master);
         let failure = Fault::not_applied(NodeErrorKind::Unreachable, detail);
-        replies.rest.failed.push((sentinels[stray.sentinel].clone(), failure));
+        replies.rest.failed.push((state.sentinels()[stray.sentinel].clone(), failure));
     }
 }
 
@@ -152,22 +144,20 @@ struct Comparison {
 
 impl Comparison {
     /// Collects the claims and compares them. Records and logs the strays.
-    async fn run(state: &NodeState, master_name: &str, sentinels: &[Endpoint], replies: &Replies) -> Self {
+    async fn run(state: &SentinelState, replies: &Replies) -> Self {
+        let sentinels = state.sentinels();
         let claims = sentinels.iter().enumerate().map(|(index, sentinel)| async move {
             let naming = replies.namings.iter().find(|naming| naming.sentinel == index)?;
-            let addresses = state.dialer.resolve(sentinel).await.unwrap_or_default();
-            Some(
-                claims::collect(state, master_name, sentinel, addresses, &naming.master, &naming.replicas)
-                    .await,
-            )
+            let addresses = state.node.dialer.resolve(sentinel).await.unwrap_or_default();
+            Some(claims::collect(state, sentinel, addresses, &naming.master, &naming.replicas).await)
         });
         let claims = join_all(claims).await;
-        let choice = Choice::of(&claims, state.protections);
+        let choice = Choice::of(&claims, state.node.protections);
         let comparison = Self { claims, choice };
 
         let dissent = &state.failover.dissent;
         lock(&dissent.strays).record(&comparison.claims, comparison.strays());
-        dissent.log.record(&state.config.address(), &WORDING, sentinels, &comparison.choice.agreement);
+        dissent.log.record(&state.node.config.address(), &WORDING, sentinels, &comparison.choice.agreement);
         comparison
     }
 
@@ -237,8 +227,7 @@ mod tests {
     struct Fixture {
         masters: [FakeRedis; 2],
         sentinels: Vec<FakeRedis>,
-        addresses: Vec<Endpoint>,
-        state: std::sync::Arc<NodeState>,
+        state: SentinelState,
     }
 
     impl Fixture {
@@ -251,19 +240,17 @@ mod tests {
                 sentinels.push(FakeRedis::sentinel_of(&masters[master].address).await);
             }
 
-            let addresses = sentinels.iter().map(|sentinel| sentinel.address.clone()).collect();
-            Self { state: idle_state(behind(&sentinels)), masters, sentinels, addresses }
+            Self { state: idle_state(behind(&sentinels)), masters, sentinels }
         }
 
         async fn choose(&self) -> Result<Endpoint, Fault> {
-            choose(&self.state, "main", &self.addresses).await
+            choose(&self.state).await
         }
 
         async fn compare(&self) {
-            let mut replies =
-                query_all(&self.state, "main", &self.addresses, true, WaitFor::Listed(None)).await;
-            leave_out_strays(&self.state, &self.addresses, &mut replies);
-            Comparison::run(&self.state, "main", &self.addresses, &replies).await;
+            let mut replies = query_all(&self.state, true, WaitFor::Listed(None)).await;
+            leave_out_strays(&self.state, &mut replies);
+            Comparison::run(&self.state, &replies).await;
         }
 
         fn fail(&self, sentinel: usize) {
@@ -295,7 +282,7 @@ mod tests {
             for (sentinel, &master) in fixture.sentinels.iter().zip(named) {
                 sentinel.name_master(&fixture.masters[master].address);
             }
-            in_time(until_contradicted(&fixture.state, "main", &fixture.addresses, &current)).await;
+            in_time(until_contradicted(&fixture.state, &current)).await;
             assert_ne!(fixture.choose().await, Ok(current));
         }
     }

@@ -13,10 +13,10 @@ use tokio::sync::{Notify, oneshot};
 use super::listing::{MasterInfo, read_info};
 use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
-use super::{isolation, succession};
+use super::{SentinelState, isolation, succession};
 use crate::backend::connection::task::within;
 use crate::backend::fault::Fault;
-use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
@@ -42,18 +42,18 @@ enum Write {
 }
 
 /// The details of a vote that are needed to confirm it.
-pub(crate) struct VoteContext {
+pub(super) struct Vote {
     ttl: Duration,
     write: Write,
     notice: Option<ReplyNotice>,
 }
 
-impl VoteContext {
-    pub(crate) fn of_grant(ttl: Ttl) -> Self {
+impl Vote {
+    pub(super) fn of_grant(ttl: Ttl) -> Self {
         Self { ttl: ttl.get(), write: Write::Grant, notice: None }
     }
 
-    pub(crate) fn of_renewal(request: &ExtendRequest) -> Self {
+    pub(super) fn of_renewal(request: &ExtendRequest) -> Self {
         Self { ttl: request.ttl.get(), write: Write::Renewal, notice: request.notice.clone() }
     }
 }
@@ -97,12 +97,15 @@ struct NeededProof {
 
 impl NeededProof {
     /// Returns `None` without the restart guard, because a successor then has no quarantine.
-    fn of(state: &NodeState, session: &Session, ttl: Duration, timeout: Duration) -> Option<Self> {
+    fn of(state: &SentinelState, session: &Session, ttl: Duration, timeout: Duration) -> Option<Self> {
         let max_ttl = session.marker.marker()?.node_set.max_ttl;
-        let timeout =
-            if timeout.is_zero() { state.config.server.access.reply_timeout(MIN_TIMEOUT) } else { timeout };
-        let now = state.env.now();
-        let as_of = proof_needed(now, ttl, max_ttl, state.config.is_max_ttl_stated);
+        let timeout = if timeout.is_zero() {
+            state.node.config.server.access.reply_timeout(MIN_TIMEOUT)
+        } else {
+            timeout
+        };
+        let now = state.node.env.now();
+        let as_of = proof_needed(now, ttl, max_ttl, state.node.config.is_max_ttl_stated);
         Some(Self { as_of, give_up_at: now.saturating_add(timeout / 8 * 7) })
     }
 }
@@ -123,26 +126,19 @@ struct CheckedMaster {
     is_isolated: bool,
 }
 
-/// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
-#[inline]
-pub(crate) fn send_confirmed(
-    state: &Arc<NodeState>,
-    address: &Arc<str>,
+/// Sends a vote with `send`. A grant is checked before it reaches `callback`.
+pub(super) fn send(
+    state: &Arc<SentinelState>,
     session: &Session,
-    context: VoteContext,
+    vote: Vote,
     give_up_at: Option<Instant>,
     callback: ReplyTo<Reply>,
     send: impl FnOnce(ReplyTo<Reply>),
 ) {
-    if !state.config.topology.has_sentinels() {
-        return send(callback);
-    }
-
-    let VoteContext { ttl, write, notice } = context;
+    let Vote { ttl, write, notice } = vote;
     let state_for_reply = Arc::clone(state);
-    let address = Arc::clone(address);
     let connection = Arc::clone(&session.connection);
-    let timeout = give_up_at.unwrap_or_default().saturating_since(state.env.now());
+    let timeout = give_up_at.unwrap_or_default().saturating_since(state.node.env.now());
     let proof = NeededProof::of(state, session, ttl, timeout);
     let pipelined_check = Arc::new(OnceLock::new());
     let known_check = Arc::clone(&pipelined_check);
@@ -162,6 +158,7 @@ pub(crate) fn send_confirmed(
             _ => None,
         };
 
+        let address = Arc::clone(&state_for_reply.node.address);
         let callback = Box::new(move |result: Result<(), Fault>| match result {
             Ok(()) => callback(reply),
             Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
@@ -176,7 +173,7 @@ pub(crate) fn send_confirmed(
     }
 }
 
-fn needs_check(state: &NodeState, write: Write, reply: &Reply) -> bool {
+fn needs_check(state: &SentinelState, write: Write, reply: &Reply) -> bool {
     match reply {
         Reply::Granted(_) => true,
         // An isolated master may still store other callers' rejected grants and queue entries.
@@ -230,21 +227,25 @@ impl CheckQueue {
 }
 
 /// Confirms the master's writes so far as if they were a renewal with this TTL.
-pub(super) async fn confirm_as_renewal(state: &NodeState, session: &Session, ttl: Ttl) -> Result<(), Fault> {
+pub(super) async fn confirm_as_renewal(
+    state: &SentinelState,
+    session: &Session,
+    ttl: Ttl,
+) -> Result<(), Fault> {
     let proof = NeededProof::of(state, session, ttl.get(), Duration::ZERO);
     confirm(state, session, Write::Renewal, ttl.get(), proof).await
 }
 
 /// Confirms the releases and period records sent so far. Fails if a promoted replica may have
 /// missed them.
-pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Fault> {
+pub(super) async fn confirm_writes(state: &SentinelState, session: &Session) -> Result<(), Fault> {
     // The time to wait for a stopped replica is a fraction of the TTL, so a TTL of zero skips that
     // wait.
     confirm(state, session, Write::Release, Duration::ZERO, None).await
 }
 
 async fn confirm(
-    state: &NodeState,
+    state: &SentinelState,
     session: &Session,
     write: Write,
     ttl: Duration,
@@ -265,7 +266,7 @@ async fn confirm(
 }
 
 /// Checks the grants, and runs their callbacks.
-pub(crate) async fn confirm_grants(state: &NodeState) -> ! {
+pub(super) async fn confirm_grants(state: &SentinelState) -> ! {
     let mut waiting: Vec<CheckedGrant> = Vec::new();
     loop {
         let waiting_since = waiting.first().map(|checked| checked.position.reached_at);
@@ -302,11 +303,11 @@ pub(crate) async fn confirm_grants(state: &NodeState) -> ! {
 }
 
 /// Waits until a check is due, starts it, and returns its timeout.
-async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Duration {
+async fn next_check(state: &SentinelState, waiting_since: Option<Instant>) -> Duration {
     let checks = &state.failover.checks;
     loop {
         if let Some(requested) = checks.start() {
-            return requested.max(state.config.server.access.reply_timeout(MIN_TIMEOUT));
+            return requested.max(state.node.config.server.access.reply_timeout(MIN_TIMEOUT));
         }
 
         let Some(since) = waiting_since else {
@@ -314,22 +315,23 @@ async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Durati
             continue;
         };
 
-        let pause = state.env.now().saturating_since(since).clamp(MIN_PAUSE, MAX_PAUSE);
-        if within(&*state.env, pause, checks.due.notified()).await.is_none() {
+        let pause = state.node.env.now().saturating_since(since).clamp(MIN_PAUSE, MAX_PAUSE);
+        if within(&*state.node.env, pause, checks.due.notified()).await.is_none() {
             checks.request(Duration::ZERO);
         }
     }
 }
 
 /// Runs one check, and records the master's replicas.
-async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fault> {
-    let session = state.connectivity.now().session().cloned().ok_or_else(ended)?;
+async fn check(state: &SentinelState, timeout: Duration) -> Result<CheckedMaster, Fault> {
+    let session = state.node.session().ok_or_else(ended)?;
     let connection = &session.connection;
 
     // Flush the collected renewals first, because `INFO` would otherwise overtake them.
     connection.send_collected();
-    let requested_at = state.env.now();
-    let Some(info) = within(&*state.env, timeout, read_info(connection, vec!["replication".into()])).await
+    let requested_at = state.node.env.now();
+    let Some(info) =
+        within(&*state.node.env, timeout, read_info(connection, vec!["replication".into()])).await
     else {
         return Err(Fault::not_applied(
             NodeErrorKind::Timeout,
@@ -351,7 +353,7 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
     state.failover.warnings.resolve(|cause| cause.detached_replica().is_some_and(is_listed));
 
     let listing = Listing { requested_at, replicas };
-    let now = state.env.now();
+    let now = state.node.env.now();
     succession::record_listing(state, &session, &listing, offset, now);
 
     let mut master = state.failover.master();
@@ -372,7 +374,7 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
 
 /// Returns the result of a grant after a check on `connection`, or `None` if the grant must wait.
 fn conclude(
-    state: &NodeState,
+    state: &SentinelState,
     connection: &Arc<Connection>,
     checked: &CheckedGrant,
 ) -> Option<Result<(), Fault>> {
@@ -389,7 +391,7 @@ fn conclude(
         node_timeout: replica_timeout(state, checked.grant.write),
         position: awaits_acks.then_some(checked.position),
     };
-    let decision = master.replicas.decide(&grant, &state.protections, state.env.now());
+    let decision = master.replicas.decide(&grant, &state.node.protections, state.node.env.now());
     drop(master);
 
     if checked.grant.write == Write::Release && is_stuck_on_silence(state, checked, &decision) {
@@ -402,7 +404,7 @@ fn conclude(
         && let Some(proof) = checked.grant.proof
         && !succession::prove(state, proof.as_of)
     {
-        return (state.env.now() >= proof.give_up_at).then(|| Err(succession::refusal(state)));
+        return (state.node.env.now() >= proof.give_up_at).then(|| Err(succession::refusal(state)));
     }
 
     match decision {
@@ -429,8 +431,8 @@ fn conclude(
 }
 
 /// How long to wait for a reply from a replica that has left its master.
-fn replica_timeout(state: &NodeState, write: Write) -> Duration {
-    let node_timeout = state.config.server.access.reply_timeout(Duration::ZERO);
+fn replica_timeout(state: &SentinelState, write: Write) -> Duration {
+    let node_timeout = state.node.config.server.access.reply_timeout(Duration::ZERO);
     if write != Write::Release {
         return node_timeout;
     }
@@ -444,10 +446,10 @@ fn replica_timeout(state: &NodeState, write: Write) -> Duration {
 
 /// Whether the servers have stayed silent for too long, neither confirming nor ruling out a
 /// failover.
-fn is_stuck_on_silence(state: &NodeState, checked: &CheckedGrant, decision: &Decision<Endpoint>) -> bool {
+fn is_stuck_on_silence(state: &SentinelState, checked: &CheckedGrant, decision: &Decision<Endpoint>) -> bool {
     match decision {
         Decision::Wait => {
-            state.env.now().saturating_since(checked.position.reached_at) >= evidence_timeout(state)
+            state.node.env.now().saturating_since(checked.position.reached_at) >= evidence_timeout(state)
         }
         Decision::Refuse(objection) => matches!(objection, Objection::Silent(_)),
         Decision::Count(_) => false,
@@ -518,19 +520,20 @@ mod tests {
         let server = FakeRedis::start().await;
         let earlier = connect(server.config()).await.session().unwrap();
         let node = connect(server.config()).await;
-        let CheckedMaster { connection, position, is_isolated } =
-            check(&node.state, TEST_TIMEOUT).await.unwrap();
+        let state = sentinel_state(&node);
+        let CheckedMaster { connection, position, is_isolated } = check(&state, TEST_TIMEOUT).await.unwrap();
 
         let checked = CheckedGrant { grant: held_grant(&earlier), position, is_isolated };
-        assert_eq!(conclude(&node.state, &connection, &checked), Some(Err(ended())));
+        assert_eq!(conclude(&state, &connection, &checked), Some(Err(ended())));
     }
 
     #[tokio::test]
     async fn listing_that_is_read_after_its_connection_has_ended_is_dropped() {
         let server = FakeRedis::start().await;
         let node = connect(server.config()).await;
+        let state = sentinel_state(&node);
         let session = node.session().unwrap();
-        let mut unread = Box::pin(check(&node.state, TEST_TIMEOUT));
+        let mut unread = Box::pin(check(&state, TEST_TIMEOUT));
         assert!(unread.as_mut().now_or_never().is_none());
         eventually(|| !session.connection.has_pending()).await;
 
@@ -542,8 +545,9 @@ mod tests {
     async fn listing_overtakes_no_renewal_that_waits_for_its_batch() {
         let server = FakeRedis::start().await;
         let node = connect(server.config()).await;
+        let state = sentinel_state(&node);
         let (_, _, listing) =
-            futures::future::join3(extend(&node), extend(&node), check(&node.state, TEST_TIMEOUT)).await;
+            futures::future::join3(extend(&node), extend(&node), check(&state, TEST_TIMEOUT)).await;
         listing.unwrap();
 
         let commands = &server.state().commands;

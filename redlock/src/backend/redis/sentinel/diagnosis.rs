@@ -6,19 +6,21 @@ use std::sync::Arc;
 use futures::future::join;
 
 use super::warnings::Risk;
-use super::{acks, confirm, suspects};
+use super::{SentinelState, acks, confirm, suspects};
 use crate::backend::examine::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
-use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::state::Session;
 use crate::id::Ttl;
 use crate::node::{Cause, Code, Diagnosis, Finding};
 
-pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
-    on_io_thread(&state.env, state, |state, locks| Box::pin(async move { diagnose(&state, locks.ttl).await }))
+pub(super) fn diagnosis(state: &Arc<SentinelState>) -> Diagnosis {
+    on_io_thread(&state.node.env, state, |state, locks| {
+        Box::pin(async move { diagnose(&state, locks.ttl).await })
+    })
 }
 
-async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<Finding> {
-    let Some(session) = state.connectivity.now().session().cloned() else {
+async fn diagnose(state: &SentinelState, ttl: Ttl) -> Vec<Finding> {
+    let Some(session) = state.node.session() else {
         return vec![Finding::unreadable("the state of the replicas", "the connection has ended")];
     };
 
@@ -34,7 +36,7 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<Finding> {
     let (confirmed, ()) = join(renewal, suspects::query_sentinels(state, &master, &[])).await;
 
     let mut findings = Vec::new();
-    for cause in state.failover.warnings.current(state.env.now()) {
+    for cause in state.failover.warnings.current(state.node.env.now()) {
         let what = format!("a planned failover can give a lock a second holder: {}", cause.description());
         findings.push(Code::UnprotectedFailover.warning(what).with_advice(cause.advice()));
     }
@@ -49,9 +51,9 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<Finding> {
     findings
 }
 
-async fn request_acks(state: &NodeState, session: &Session) {
+async fn request_acks(state: &SentinelState, session: &Session) {
     let command = [vec!["WAIT".into()], acks::wait_arguments()].concat();
-    if preflight::is_denied(state, session, command).await {
+    if preflight::is_denied(&state.node, session, command).await {
         return acks::give_up(state, Risk::WaitDenied);
     }
 

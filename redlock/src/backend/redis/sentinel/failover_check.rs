@@ -12,10 +12,9 @@ use futures::future::{join, join_all};
 use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
 use super::listing::{MasterInfo, MonitoredReplica, read_info};
-use super::{Replies, WaitFor, count_processes, identity, query_all, succession};
+use super::{Replies, SentinelState, WaitFor, count_processes, identity, query_all, succession};
 use crate::backend::connection::task::within;
 use crate::backend::fault::Fault;
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
@@ -30,19 +29,16 @@ const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 const ALLOW_ACCESS: &str = "if it is running, let every client connect and log in; \
     until then, a planned failover may give a lock a second holder";
 
-pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> Vec<Finding> {
-    let Some(master_name) = state.config.master_name() else { return Vec::new() };
-    let sentinels = state.config.sentinels();
+pub(super) async fn check_failover(state: &SentinelState, locks: LockDurations) -> Vec<Finding> {
+    let master_name = &state.master_name;
+    let sentinels = state.sentinels();
 
     // With the restart guard, the client stops an isolated master by itself. But that needs the
     // number of sentinels, because a single address may lead to whichever is on the same side.
     let is_uncounted = sentinels.len() == 1 && state.failover.succession().evidence.reported_sentinels() == 0;
     let needs_limit = locks.quarantine.is_zero() || is_uncounted;
-    let (replies, master) = join(
-        query_all(state, master_name, sentinels, true, WaitFor::All(None)),
-        read_master(state, needs_limit),
-    )
-    .await;
+    let (replies, master) =
+        join(query_all(state, true, WaitFor::All(None)), read_master(state, needs_limit)).await;
 
     let mut findings = Vec::from_iter(identity::diagnose(state, &replies));
     for (sentinel, failure) in &replies.rest.failed {
@@ -66,13 +62,13 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
         replicas.extend(master.replicas.into_iter().map(|replica| replica.address));
     }
 
-    findings.extend(check_replicas(state, master_name, replicas, &monitored).await);
+    findings.extend(check_replicas(state, replicas, &monitored).await);
     findings
 }
 
 /// The finding for sentinels that the client does not reach, beyond the listed ones that have
 /// findings of their own.
-fn missing_sentinels(state: &NodeState, replies: &Replies) -> Option<Finding> {
+fn missing_sentinels(state: &SentinelState, replies: &Replies) -> Option<Finding> {
     let reached = count_processes(replies.ballots.iter());
     let size = replies.group_size;
     if reached + replies.rest.failed.len() + replies.rest.unknown.len() >= size {
@@ -88,10 +84,10 @@ fn missing_sentinels(state: &NodeState, replies: &Replies) -> Option<Finding> {
 
 /// Reads the master's replicas and its write limit if that is needed. Returns `None` if the master
 /// does not reply, which the diagnosis reports separately.
-async fn read_master(state: &NodeState, needs_limit: bool) -> Option<(MasterInfo, Option<WriteLimit>)> {
-    let session = state.connectivity.now().session().cloned()?;
-    let info =
-        state.dialer.timed("INFO", read_info(&session.connection, vec!["replication".into()])).await.ok()?;
+async fn read_master(state: &SentinelState, needs_limit: bool) -> Option<(MasterInfo, Option<WriteLimit>)> {
+    let session = state.node.session()?;
+    let read = read_info(&session.connection, vec!["replication".into()]);
+    let info = state.node.dialer.timed("INFO", read).await.ok()?;
     let master = MasterInfo::parse(&info).ok()?;
     if !needs_limit {
         return Some((master, None));
@@ -102,8 +98,7 @@ async fn read_master(state: &NodeState, needs_limit: bool) -> Option<(MasterInfo
 }
 
 async fn check_replicas(
-    state: &NodeState,
-    master_name: &str,
+    state: &SentinelState,
     listed: Vec<Endpoint>,
     monitored: &[MonitoredReplica],
 ) -> Vec<Finding> {
@@ -116,13 +111,13 @@ async fn check_replicas(
 
     let checks = replicas.iter().map(|replica| async move {
         let failure = query_replica(state, replica, monitored).await.err()?;
-        Some(unreachable_replica(master_name, replica, &failure))
+        Some(unreachable_replica(&state.master_name, replica, &failure))
     });
     join_all(checks).await.into_iter().flatten().collect()
 }
 
 async fn query_replica(
-    state: &NodeState,
+    state: &SentinelState,
     replica: &Endpoint,
     monitored: &[MonitoredReplica],
 ) -> Result<String, Fault> {
@@ -134,7 +129,7 @@ async fn query_replica(
         return query.await;
     }
 
-    match within(&*state.env, SILENT_TIMEOUT, query).await {
+    match within(&*state.node.env, SILENT_TIMEOUT, query).await {
         Some(result) => result,
         None => Err(Fault::not_applied(NodeErrorKind::Timeout, "it does not answer the sentinels either")),
     }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use fred::interfaces::Resp3Frame;
 
 use super::listing::read_info;
-use super::{Replies, WaitFor, endpoint, query_all};
+use super::{Replies, SentinelState, WaitFor, endpoint, query_all};
 use crate::backend::connection::task::sleep;
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::has_replicated;
-use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::state::Session;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::id::Instant;
 use crate::node::{Code, Finding, NodeErrorKind, is_this_machine};
@@ -157,16 +157,14 @@ impl MasterIdentity {
 }
 
 /// Fails if the server of a new session is not the master that the sentinels monitor.
-pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Result<(), Fault> {
-    let sentinels @ [_, ..] = state.config.sentinels() else { return Ok(()) };
-
+pub(super) async fn verify_master(state: &SentinelState, session: &Session) -> Result<(), Fault> {
     let has_other_id = state.failover.master().identity.other_id(session).is_some();
     let was_never_replica =
         has_other_id && session.server.was_promoted && Box::pin(has_never_replicated(state, session)).await;
     state.failover.master().identity.was_never_replica = was_never_replica;
 
-    let now = state.env.now();
-    let first = state.failover.master().identity.recognize(session, sentinels.len(), now);
+    let now = state.node.env.now();
+    let first = state.failover.master().identity.recognize(session, state.sentinels().len(), now);
     let recognition = match Hearing::after(first) {
         Some(hearing) => Box::pin(hear_all(state, session, hearing)).await,
         None => {
@@ -187,13 +185,13 @@ pub(crate) async fn verify_master(state: &NodeState, session: &Session) -> Resul
 }
 
 /// Completes if the sentinels refute a server that they could not identify when we connected.
-pub(super) async fn until_refuted(state: &NodeState) -> Fault {
+pub(super) async fn until_refuted(state: &SentinelState) -> Fault {
     let mut pause = MIN_PAUSE;
     loop {
-        sleep(&*state.env, pause).await;
+        sleep(&*state.node.env, pause).await;
         pause = MAX_PAUSE.min(pause * 2);
 
-        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+        let Some(session) = state.node.session() else { continue };
         let is_open = state.failover.master().identity.is_open(&session);
 
         // The error is transient, because our process may have died unnoticed. The next connection
@@ -208,8 +206,8 @@ pub(super) async fn until_refuted(state: &NodeState) -> Fault {
 }
 
 /// The finding for a server that is in use, although these replies do not confirm it.
-pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<Finding> {
-    let session = state.connectivity.now().session().cloned()?;
+pub(super) fn diagnose(state: &SentinelState, replies: &Replies) -> Option<Finding> {
+    let session = state.node.session()?;
     let recognition = recognize_by(state, &session, replies).unwrap_or(Recognition::Unconfirmed);
 
     let master = session.config.endpoint();
@@ -231,41 +229,38 @@ pub(super) fn diagnose(state: &NodeState, replies: &Replies) -> Option<Finding> 
 
 /// Whether the server reports that it has received no replication stream. A former history alone
 /// does not prove a promotion, because a master that had a backup keeps one over a restart.
-async fn has_never_replicated(state: &NodeState, session: &Session) -> bool {
-    let stats = state.dialer.timed("INFO", read_info(&session.connection, vec!["all".into()])).await;
+async fn has_never_replicated(state: &SentinelState, session: &Session) -> bool {
+    let stats = state.node.dialer.timed("INFO", read_info(&session.connection, vec!["all".into()])).await;
     stats.is_ok_and(|stats| has_replicated(&stats) == Some(false))
 }
 
 /// Asks every sentinel, and records the verdict. If none names this address now, the earlier
 /// descriptions decide.
-async fn hear_all(state: &NodeState, session: &Session, hearing: Hearing) -> Recognition {
-    let Some(master_name) = state.config.master_name() else {
-        return Recognition::Unconfirmed;
-    };
-    let sentinels = state.config.sentinels();
-    let limit = (hearing == Hearing::Brief).then(|| state.config.server.access.reply_timeout(MIN_HEARING));
-    let replies = query_all(state, master_name, sentinels, true, WaitFor::Listed(limit)).await;
+async fn hear_all(state: &SentinelState, session: &Session, hearing: Hearing) -> Recognition {
+    let limit =
+        (hearing == Hearing::Brief).then(|| state.node.config.server.access.reply_timeout(MIN_HEARING));
+    let replies = query_all(state, true, WaitFor::Listed(limit)).await;
 
     // A brief hearing can miss slow sentinels that have replied before.
     let known = state.failover.master().identity.descriptions.len();
     let is_poorer = hearing == Hearing::Brief && replies.votes(&session.config.endpoint()) < known;
     let latest = if is_poorer { None } else { recognize_by(state, session, &replies) };
 
-    let now = state.env.now();
+    let now = state.node.env.now();
     let identity = &mut state.failover.master().identity;
-    let recognition = latest.unwrap_or_else(|| identity.recognize(session, sentinels.len(), now));
+    let recognition = latest.unwrap_or_else(|| identity.recognize(session, state.sentinels().len(), now));
     identity.history.record(&session.server.run_id, recognition, now);
     recognition
 }
 
 /// Returns `None` if none of these replies names the session's address.
-fn recognize_by(state: &NodeState, session: &Session, replies: &Replies) -> Option<Recognition> {
+fn recognize_by(state: &SentinelState, session: &Session, replies: &Replies) -> Option<Recognition> {
     let descriptions = replies.descriptions_of(&session.config.endpoint());
     if descriptions.is_empty() {
         return None;
     }
 
-    let now = state.env.now();
+    let now = state.node.env.now();
     let identity = &mut state.failover.master().identity;
     identity.descriptions = descriptions;
     Some(identity.recognize(session, replies.queried, now))

@@ -15,11 +15,12 @@
 
 use std::time::Duration;
 
+use super::SentinelState;
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::refused_command;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::preflight;
-use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::state::Session;
 use crate::node::{Code, Finding, LockDurations};
 
 const LAG_SETTING: &str = "min-replicas-max-lag";
@@ -41,7 +42,7 @@ pub(super) fn refusal() -> Fault {
 }
 
 /// Reports an isolated master as unable to grant locks, even if it has accepted the test write.
-pub(crate) fn report_isolation(state: &NodeState, findings: &mut [Finding]) {
+pub(super) fn report_isolation(state: &SentinelState, findings: &mut [Finding]) {
     for finding in findings {
         if finding.is(Code::MissingReplicas) {
             *finding = Finding::refuses_writes(NO_REPLICAS);
@@ -64,15 +65,18 @@ pub(super) enum WriteLimit {
 
 impl WriteLimit {
     /// `info` is the master's `INFO replication`.
-    pub(super) async fn read(state: &NodeState, session: &Session, info: &str, replicas: usize) -> Self {
+    pub(super) async fn read(state: &SentinelState, session: &Session, info: &str, replicas: usize) -> Self {
         // INFO only has this field while both `min-replicas-to-write` and `min-replicas-max-lag`
         // are enabled.
         if field(info, "min_slaves_good_slaves").is_none() {
             return Self::Off { replicas };
         }
 
-        let query = async { Ok::<_, Fault>(preflight::read_setting(state, session, LAG_SETTING).await) };
-        let Ok(Some(text)) = state.dialer.timed("CONFIG GET", query).await else { return Self::Unreadable };
+        let query =
+            async { Ok::<_, Fault>(preflight::read_setting(&state.node, session, LAG_SETTING).await) };
+        let Ok(Some(text)) = state.node.dialer.timed("CONFIG GET", query).await else {
+            return Self::Unreadable;
+        };
         text.parse().map_or(Self::Unreadable, |seconds| Self::Lag(Duration::from_secs(seconds)))
     }
 }

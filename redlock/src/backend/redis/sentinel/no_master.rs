@@ -2,10 +2,10 @@
 
 use futures::future::join_all;
 
+use super::SentinelState;
 use crate::backend::fault::{Fault, permanent_kind};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::field;
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::settings::endpoint::{Endpoint, join};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
@@ -22,19 +22,19 @@ impl NoMaster {
     /// Builds the error for when no sentinel named a master. If the sentinels monitor nothing yet,
     /// they may still be being set up, so the error is transient at first. If they monitor other
     /// masters, the name is wrong.
-    pub(super) async fn explain(self, state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> Fault {
-        let are_empty = self.are_empty(state, master_name).await;
-        let failure = self.into_failure(master_name, sentinels);
+    pub(super) async fn explain(self, state: &SentinelState) -> Fault {
+        let are_empty = self.are_empty(state).await;
+        let failure = self.into_failure(&state.master_name, state.sentinels());
         if failure.kind != NodeErrorKind::Unsupported || !are_empty {
             return failure;
         }
 
-        lock(&state.failover.unknown_master).forming.failure(failure.to_string(), state.env.now())
+        lock(&state.failover.unknown_master).forming.failure(failure.to_string(), state.node.env.now())
     }
 
     /// Whether the sentinels that do not know our master monitor no other one either. The answer is
     /// cached, because each query opens a connection.
-    async fn are_empty(&self, state: &NodeState, master_name: &str) -> bool {
+    async fn are_empty(&self, state: &SentinelState) -> bool {
         if self.unknown.is_empty() {
             return false;
         }
@@ -42,7 +42,7 @@ impl NoMaster {
             return known;
         }
 
-        let queries = self.unknown.iter().map(|sentinel| monitors_no_other(state, master_name, sentinel));
+        let queries = self.unknown.iter().map(|sentinel| monitors_no_other(state, sentinel));
         let are_empty = !join_all(queries).await.contains(&false);
         lock(&state.failover.unknown_master).are_sentinels_empty = Some(are_empty);
         are_empty
@@ -72,13 +72,14 @@ impl NoMaster {
 
 /// Whether the sentinel monitors no master at all, or has started monitoring ours since its last
 /// reply.
-async fn monitors_no_other(state: &NodeState, master_name: &str, sentinel: &Endpoint) -> bool {
-    let config = state.config.at_sentinel(sentinel);
-    let query = state.queries.send_after(&config, &state.dialer, "INFO", Vec::new(), vec!["sentinel".into()]);
+async fn monitors_no_other(state: &SentinelState, sentinel: &Endpoint) -> bool {
+    let config = state.node.config.at_sentinel(sentinel);
+    let query =
+        state.queries.send_after(&config, &state.node.dialer, "INFO", Vec::new(), vec!["sentinel".into()]);
     let Ok((_, frame)) = query.await else { return false };
     let info = reply::text(&frame).unwrap_or_default();
 
-    field(info, "sentinel_masters") == Some("0") || info.contains(&format!(":name={master_name},"))
+    field(info, "sentinel_masters") == Some("0") || info.contains(&format!(":name={},", state.master_name))
 }
 
 #[cfg(test)]

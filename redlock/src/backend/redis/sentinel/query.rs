@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use fred::interfaces::Resp3Frame;
 use futures::future::BoxFuture;
 
+use super::SentinelState;
 use super::identity::{Description, is_of_another_machine};
 use super::listing::{self, MonitoredReplica};
 use super::read;
@@ -14,7 +15,6 @@ use super::warnings::{Risk, warn_until_resolved};
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::reply::{self, value_of};
 use crate::backend::redis::codec::server_info::field;
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::topology_query::Command;
 use crate::backend::settings::endpoint::{Endpoint, MAX_LISTED};
 use crate::id::Instant;
@@ -51,8 +51,7 @@ struct Frames {
 }
 
 pub(super) struct Query<'a> {
-    pub(super) state: &'a NodeState,
-    pub(super) master_name: &'a str,
+    pub(super) state: &'a SentinelState,
     pub(super) sentinel: &'a Endpoint,
     /// Whether to ask for the master's replicas and description.
     pub(super) with_details: bool,
@@ -62,12 +61,11 @@ pub(super) struct Query<'a> {
 }
 
 pub(super) fn query_one<'a>(
-    state: &'a NodeState,
-    master_name: &'a str,
+    state: &'a SentinelState,
     sentinel: &'a Endpoint,
     with_details: bool,
 ) -> BoxFuture<'a, Result<SentinelReply, Fault>> {
-    Query { state, master_name, sentinel, with_details, round_at: state.env.now() }.run()
+    Query { state, sentinel, with_details, round_at: state.node.env.now() }.run()
 }
 
 impl<'a> Query<'a> {
@@ -82,7 +80,7 @@ impl<'a> Query<'a> {
     }
 
     fn listed(&self) -> &[Endpoint] {
-        self.state.config.sentinels()
+        self.state.sentinels()
     }
 
     fn is_listed(&self) -> bool {
@@ -91,19 +89,19 @@ impl<'a> Query<'a> {
 
     async fn ask(&self) -> Result<SentinelReply, Fault> {
         let Self { state, sentinel, .. } = *self;
-        let addresses = state.dialer.resolve(sentinel).await?;
+        let addresses = state.node.dialer.resolve(sentinel).await?;
         if self.is_listed() {
             state.failover.succession().roster.record_lookup(sentinel, &addresses);
         }
 
-        let asked_at = state.env.now();
+        let asked_at = state.node.env.now();
         let frames = self.send(addresses.clone()).await?;
         self.check_id(&frames)?;
 
         let master = read(&frames.master)?;
         let is_known = master.as_ref().is_none_or(|master| state.failover.knows(master));
         if !is_known {
-            state.dialer.confirm(sentinel, &addresses).await?;
+            state.node.dialer.confirm(sentinel, &addresses).await?;
         }
 
         let process = self.process(&frames);
@@ -135,9 +133,10 @@ impl<'a> Query<'a> {
     }
 
     async fn send(&self, addresses: Vec<SocketAddr>) -> Result<Frames, Fault> {
-        let Self { state, master_name, .. } = *self;
+        let state = self.state;
         let with_peers = !self.is_listed() || state.failover.succession().wants_peers(self.listed());
-        let about_master = |subcommand: &'static str| vec![subcommand.into(), master_name.into()];
+        let about_master =
+            |subcommand: &'static str| vec![subcommand.into(), state.master_name.as_str().into()];
 
         // Ask for the master last. Otherwise a sentinel that switches masters between two commands
         // would name the old master, and leave the new one out of its replicas.
@@ -149,10 +148,10 @@ impl<'a> Query<'a> {
             optional.extend([("SENTINEL", about_master("replicas")), ("SENTINEL", about_master("master"))]);
         }
 
-        let config = state.config.at_sentinel(self.sentinel);
+        let config = state.node.config.at_sentinel(self.sentinel);
         let get_master = about_master("get-master-addr-by-name");
         let query =
-            state.queries.send_to(&config, &state.dialer, addresses, "SENTINEL", optional, get_master);
+            state.queries.send_to(&config, &state.node.dialer, addresses, "SENTINEL", optional, get_master);
         let (optional, master) = query.await.map_err(with_login_hint)?;
 
         let mut optional = optional.into_iter();
@@ -201,7 +200,7 @@ impl<'a> Query<'a> {
     /// The number of sentinels that this one knows, including itself.
     fn group_size(&self, frames: &Frames) -> Option<usize> {
         let info = frames.info.as_ref().and_then(reply::text);
-        if let Some(size) = info.and_then(|info| group_size_in(info, self.master_name)) {
+        if let Some(size) = info.and_then(|info| group_size_in(info, &self.state.master_name)) {
             return Some(size);
         }
 

@@ -11,12 +11,13 @@
 
 use std::collections::VecDeque;
 use std::mem::take;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, join, join_all, select_ok};
 use tokio::sync::Notify;
 
+use super::SentinelState;
 use super::confirm::confirm_writes;
 use super::listing::read_info;
 use super::suspects::is_successor;
@@ -31,15 +32,16 @@ use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::marker::Marker;
 use crate::backend::redis::session::script_loading::Bundle;
-use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::{Connection, Outcome};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
-use crate::backend::redis::transport::login;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::compact::boxed;
 use crate::env::lock;
 use crate::id::{Instant, LockName};
-use crate::node::{Cause, NodeErrorKind, ShutdownHold};
+use crate::node::{
+    Cause, NodeErrorKind, NodeRequest, PeriodWrite, ReleaseRequest, Released, ReplyTo, ShutdownHold,
+};
 
 /// A master can still list a replica that was just promoted. So a release gets a second check after
 /// this time.
@@ -78,29 +80,49 @@ struct SentWrite {
     hold: Option<Arc<dyn ShutdownHold>>,
 }
 
-/// Records a release that was just sent.
-pub(crate) fn track_release(
-    state: &NodeState,
-    session: Arc<Session>,
-    name: LockName,
-    operation: Operation,
-    hold: Arc<dyn ShutdownHold>,
+/// Sends a release with `send`. Tracks it if its caller has asked for that.
+pub(super) fn send_tracked(
+    state: &SentinelState,
+    session: &Arc<Session>,
+    request: ReleaseRequest,
+    callback: ReplyTo<Released>,
+    send: &dyn Fn(NodeRequest),
 ) {
-    track(state, session, Write::Release { name, operation }, hold);
+    // Upgrade the shutdown hold before sending, because the reply may arrive immediately and drop
+    // the caller's reference.
+    let hold = request.hold.as_ref().and_then(Weak::upgrade);
+    let write = Write::Release { name: request.name.clone(), operation: Operation::release(&request) };
+
+    send(NodeRequest::Release(request, callback));
+    if let Some(hold) = hold {
+        track(state, session, write, hold);
+    }
 }
 
-/// Records the write of a period record that the master has accepted.
-pub(crate) fn track_period(
-    state: &NodeState,
-    session: Arc<Session>,
+/// Tracks the write of a period record that the master has accepted, and confirms it if needed.
+pub(super) async fn confirm_period(
+    state: &SentinelState,
+    session: &Arc<Session>,
+    write: &PeriodWrite,
     call: ScriptCall,
-    hold: Arc<dyn ShutdownHold>,
-) {
-    track(state, session, Write::Period(call), hold);
+) -> Result<(), Fault> {
+    if let Some(hold) = write.hold.as_ref().and_then(Weak::upgrade) {
+        track(state, session, Write::Period(call), hold);
+    }
+
+    // Only confirm a write that ends the period, or follows its job. Recording a start must not
+    // fail here: the new master gets the record anyway, so the job would be skipped for a whole
+    // period.
+    let ends_period = write.record.due == 0;
+    if ends_period || write.is_success {
+        return confirm_writes(state, session).await;
+    }
+    Ok(())
 }
 
-fn track(state: &NodeState, session: Arc<Session>, write: Write, hold: Arc<dyn ShutdownHold>) {
-    let sent = SentWrite { write, session, sent_at: state.env.now(), hold: Some(hold) };
+fn track(state: &SentinelState, session: &Arc<Session>, write: Write, hold: Arc<dyn ShutdownHold>) {
+    let sent =
+        SentWrite { write, session: Arc::clone(session), sent_at: state.node.env.now(), hold: Some(hold) };
 
     let releases = &state.failover.releases;
     let mut queue = lock(&releases.queue);
@@ -113,13 +135,13 @@ fn track(state: &NodeState, session: Arc<Session>, write: Write, hold: Arc<dyn S
 }
 
 /// Checks the releases, and repeats those that the next master may lack.
-pub(crate) async fn follow_releases(state: &NodeState) -> ! {
+pub(super) async fn follow_releases(state: &SentinelState) -> ! {
     let new = &state.failover.releases;
     let mut open: VecDeque<SentWrite> = VecDeque::new();
 
     loop {
         open.extend(take(&mut *lock(&new.queue)));
-        give_up_old(&mut open, state.env.now());
+        give_up_old(&mut open, state.node.env.now());
         let Some(oldest) = open.front().map(|release| release.sent_at) else {
             new.due.notified().await;
             continue;
@@ -127,13 +149,13 @@ pub(crate) async fn follow_releases(state: &NodeState) -> ! {
 
         let is_stable = boxed(settle(state, &mut open)).await;
         if !is_stable {
-            let age = state.env.now().saturating_since(oldest);
-            sleep(&*state.env, (age / 4).clamp(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)).await;
+            let age = state.node.env.now().saturating_since(oldest);
+            sleep(&*state.node.env, (age / 4).clamp(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)).await;
             continue;
         }
 
-        sleep(&*state.env, MIN_PAUSE).await;
-        within(&*state.env, SECOND_CHECK, new.due.notified()).await;
+        sleep(&*state.node.env, MIN_PAUSE).await;
+        within(&*state.node.env, SECOND_CHECK, new.due.notified()).await;
     }
 }
 
@@ -151,8 +173,8 @@ fn count_older(open: &VecDeque<SentWrite>, age: Duration, now: Instant) -> usize
 
 /// Checks the pending releases once, repeats them where needed, and removes those that are done.
 /// Returns `true` if there was no sign of a failover.
-async fn settle(state: &NodeState, open: &mut VecDeque<SentWrite>) -> bool {
-    let Some(session) = state.connectivity.now().session().cloned() else { return false };
+async fn settle(state: &SentinelState, open: &mut VecDeque<SentWrite>) -> bool {
+    let Some(session) = state.node.session() else { return false };
 
     // If the client has already switched to a new master, repeat the releases that went to the old
     // one.
@@ -162,7 +184,7 @@ async fn settle(state: &NodeState, open: &mut VecDeque<SentWrite>) -> bool {
         return false;
     }
 
-    let checked_at = state.env.now();
+    let checked_at = state.node.env.now();
     if let Err(failure) = confirm_writes(state, &session).await {
         // A silent replica could not accept the releases anyway, so do not delay a shutdown for it.
         if failure.cause == Cause::SilentReplica {
@@ -186,7 +208,7 @@ fn end_holds(open: &mut VecDeque<SentWrite>) {
     }
 }
 
-async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) -> Result<(), Fault> {
+async fn repeat_on_successor(state: &SentinelState, open: &mut VecDeque<SentWrite>) -> Result<(), Fault> {
     let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
         return Ok(());
@@ -200,18 +222,15 @@ async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) 
 /// Connects to a replica, and fails unless it has been promoted. Releases do not depend on the
 /// marker, so no full session is needed.
 async fn connect_if_promoted(
-    state: &NodeState,
+    state: &SentinelState,
     replica: &Endpoint,
 ) -> Result<(ConnectionGuard, Hashes), Fault> {
-    let config = state.config.at(replica);
-    let credentials = login::credentials(&state.dialer, &config).await?;
-    let guard = ConnectionGuard::open(&state.dialer, &config, credentials.as_ref()).await?;
-
-    let hashes = state.dialer.timed("the set-up for releases", set_up(state, &guard.connection)).await?;
+    let guard = ConnectionGuard::open(&state.node.dialer, &state.node.config.at(replica)).await?;
+    let hashes = state.node.dialer.timed("the set-up for releases", set_up(state, &guard.connection)).await?;
     Ok((guard, hashes))
 }
 
-async fn set_up(state: &NodeState, connection: &Arc<Connection>) -> Result<Hashes, Fault> {
+async fn set_up(state: &SentinelState, connection: &Arc<Connection>) -> Result<Hashes, Fault> {
     let (info, selected) = join(read_info(connection, Vec::new()), select_database(state, connection)).await;
     let info = info?;
     selected?;
@@ -220,12 +239,12 @@ async fn set_up(state: &NodeState, connection: &Arc<Connection>) -> Result<Hashe
         return Err(Fault::not_applied(NodeErrorKind::NotReady, "it was not promoted"));
     }
 
-    let bundle = Bundle::new(state, &Server::from_info(&info, &info)?, &Marker::Unguarded);
+    let bundle = Bundle::new(&state.node, &Server::from_info(&info, &info)?, &Marker::Unguarded);
     bundle.load_if_missing(connection).await
 }
 
-async fn select_database(state: &NodeState, connection: &Connection) -> Result<(), Fault> {
-    match state.config.database() {
+async fn select_database(state: &SentinelState, connection: &Connection) -> Result<(), Fault> {
+    match state.node.config.database() {
         0 => Ok(()),
         database => connection.command("SELECT", vec![i64::from(database).into()]).await.map(drop),
     }
@@ -233,7 +252,7 @@ async fn select_database(state: &NodeState, connection: &Connection) -> Result<(
 
 /// Sends the oldest `count` releases on this connection, and removes those that have run.
 fn repeat<'a>(
-    state: &'a NodeState,
+    state: &'a SentinelState,
     connection: &'a Connection,
     hashes: &'a Hashes,
     open: &'a mut VecDeque<SentWrite>,
@@ -247,7 +266,8 @@ fn repeat<'a>(
                 calls.push(send(state, connection, hashes, &sent.write));
             }
 
-            let are_final = state.dialer.timed("the releases", join_all(calls).map(Ok::<_, Fault>)).await?;
+            let are_final =
+                state.node.dialer.timed("the releases", join_all(calls).map(Ok::<_, Fault>)).await?;
             if are_final.contains(&false) {
                 return Err(Fault::not_applied(
                     NodeErrorKind::NotReady,
@@ -264,10 +284,10 @@ fn repeat<'a>(
 
 /// Repeats a write, sending it when first polled. Returns `true` if it has run or was refused
 /// permanently, so that it needs no further attempt.
-async fn send(state: &NodeState, connection: &Connection, hashes: &Hashes, write: &Write) -> bool {
+async fn send(state: &SentinelState, connection: &Connection, hashes: &Hashes, write: &Write) -> bool {
     match write {
         Write::Release { name, operation } => {
-            let key = keys::main(&state.config.server.prefix, name);
+            let key = keys::main(&state.node.config.server.prefix, name);
             send_release(connection, operation.alone(hashes.of(operation.script()), &key, &[])).await
         }
         Write::Period(call) => {

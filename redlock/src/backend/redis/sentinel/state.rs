@@ -1,6 +1,6 @@
 //! The state shared by the tasks of a node that is behind sentinels.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -13,14 +13,37 @@ use super::releases::NewReleases;
 use super::roster::Roster;
 use super::warnings::Warnings;
 use crate::backend::connection::forming::Forming;
+use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::transport::topology_query::TopologyQueries;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::{MutexGuard, lock};
 use crate::id::Instant;
 use crate::protocol::safety::failover::ReplicaSet;
 use crate::protocol::safety::failover::succession::Succession;
 
+pub(crate) struct SentinelState {
+    pub(super) node: Arc<NodeState>,
+    /// The name by which the sentinels know the master.
+    pub(super) master_name: String,
+    pub(super) queries: TopologyQueries,
+    pub(super) failover: FailoverState,
+}
+
+impl SentinelState {
+    pub(crate) fn new(node: Arc<NodeState>, master_name: String) -> Self {
+        Self { node, master_name, queries: TopologyQueries::default(), failover: FailoverState::default() }
+    }
+
+    /// The listed sentinels.
+    pub(super) fn sentinels(&self) -> &[Endpoint] {
+        &self.node.config.server.endpoints
+    }
+}
+
+/// The evidence about the master and its replicas, and the signals between the tasks that collect
+/// it.
 #[derive(Default)]
-pub(crate) struct FailoverState {
+pub(super) struct FailoverState {
     master: Mutex<Master>,
     succession: Mutex<SuccessionState>,
     pub(super) checks: Checks,

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::{WaitFor, query_all, query_timeout};
+use super::{SentinelState, WaitFor, query_all, query_timeout};
 use crate::backend::connection::task::sleep;
 use crate::backend::fault::Fault;
-use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::state::Session;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::id::Instant;
 use crate::node::{Cause, NodeErrorKind};
@@ -24,9 +24,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const LOOKUP_PAUSE: Duration = Duration::from_secs(10);
 
 /// Whether the master had no successor at `needed`. If that is unknown, asks for newer evidence.
-pub(super) fn prove(state: &NodeState, needed: Instant) -> bool {
+pub(super) fn prove(state: &SentinelState, needed: Instant) -> bool {
     let mut succession = state.failover.succession();
-    if succession.evidence.proves(needed, &state.protections) {
+    if succession.evidence.proves(needed, &state.node.protections) {
         return true;
     }
 
@@ -43,7 +43,7 @@ pub(super) fn prove(state: &NodeState, needed: Instant) -> bool {
 
 /// Records the master's replicas and offset, and asks for whatever keeps them from counting.
 pub(super) fn record_listing(
-    state: &NodeState,
+    state: &SentinelState,
     session: &Session,
     listing: &Listing<Endpoint>,
     offset: u64,
@@ -60,9 +60,9 @@ pub(super) fn record_listing(
 }
 
 /// The replicas that count only if the servers say how long they have been attached.
-pub(super) fn unwatched_replicas(state: &NodeState, session: &Session) -> Vec<Endpoint> {
+pub(super) fn unwatched_replicas(state: &SentinelState, session: &Session) -> Vec<Endpoint> {
     let Some(max_ttl) = max_ttl(session) else { return Vec::new() };
-    let now = state.env.now();
+    let now = state.node.env.now();
     state.failover.succession().evidence.unwatched_replicas(max_ttl, now)
 }
 
@@ -73,11 +73,8 @@ fn max_ttl(session: &Session) -> Option<Duration> {
 
 /// Fails unless this server may get a new marker. In that case, asks the sentinels and the master
 /// again.
-pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Fault> {
-    if !state.config.topology.has_sentinels() {
-        return Ok(());
-    }
-    if state.failover.succession().evidence.may_get_marker(&state.protections) {
+pub(super) fn allow_marker(state: &SentinelState) -> Result<(), Fault> {
+    if state.failover.succession().evidence.may_get_marker(&state.node.protections) {
         return Ok(());
     }
 
@@ -92,7 +89,7 @@ pub(crate) fn allow_marker(state: &NodeState) -> Result<(), Fault> {
 }
 
 /// The error for a grant or renewal whose proof has not arrived.
-pub(super) fn refusal(state: &NodeState) -> Fault {
+pub(super) fn refusal(state: &SentinelState) -> Fault {
     let detail = format!(
         "this master may have been replaced: fewer than half of the sentinels, or of those in addrs, have confirmed it \
          in time, and a replica is missing, is unannounced, has just returned or cannot be queried by this client; \
@@ -107,10 +104,10 @@ const RESET_ADVICE: &str = "If some are gone, and you have checked that neither 
                             run, run SENTINEL RESET on the others";
 
 /// The advice for a client that reaches too few sentinels.
-pub(super) fn how_to_reach_sentinels(state: &NodeState) -> String {
+pub(super) fn how_to_reach_sentinels(state: &SentinelState) -> String {
     let succession = state.failover.succession();
     let size = succession.evidence.sentinels();
-    if succession.roster.count(state.config.sentinels()) >= size {
+    if succession.roster.count(state.sentinels()) >= size {
         return format!("bring the sentinels back, or remove those that are gone from addrs. {RESET_ADVICE}");
     }
 
@@ -123,12 +120,7 @@ pub(super) fn how_to_reach_sentinels(state: &NodeState) -> String {
 
 /// Asks all sentinels whenever evidence is missing. Completes if most of them name another master
 /// than `current`.
-pub(super) async fn ask_on_demand(
-    state: &NodeState,
-    master_name: &str,
-    sentinels: &[Endpoint],
-    current: &Endpoint,
-) -> Endpoint {
+pub(super) async fn ask_on_demand(state: &SentinelState, current: &Endpoint) -> Endpoint {
     loop {
         state.failover.proof_due.notified().await;
         let needed = state.failover.succession().needed;
@@ -137,29 +129,29 @@ pub(super) async fn ask_on_demand(
         }
 
         let wait = WaitFor::Proof(needed, query_timeout(state));
-        let replies = query_all(state, master_name, sentinels, false, wait).await;
+        let replies = query_all(state, false, wait).await;
         if let Some(successor) = replies.successor_of(current) {
             return successor;
         }
         if !has_enough_evidence(state, needed) {
-            sleep(&*state.env, RETRY_PAUSE).await;
+            sleep(&*state.node.env, RETRY_PAUSE).await;
         }
     }
 }
 
 /// Resolves the replicas' host names while one of them seems to be missing.
-pub(super) async fn look_up_replicas(state: &NodeState) -> ! {
+pub(super) async fn look_up_replicas(state: &SentinelState) -> ! {
     loop {
         state.failover.lookup_due.notified().await;
 
         let replicas = state.failover.succession().evidence.replicas();
         join_all(replicas.iter().filter(|replica| replica.is_name()).map(|name| look_up(state, name))).await;
-        sleep(&*state.env, LOOKUP_PAUSE).await;
+        sleep(&*state.node.env, LOOKUP_PAUSE).await;
     }
 }
 
-async fn look_up(state: &NodeState, name: &Endpoint) {
-    let Ok(addresses) = state.dialer.resolve(name).await else { return };
+async fn look_up(state: &SentinelState, name: &Endpoint) {
+    let Ok(addresses) = state.node.dialer.resolve(name).await else { return };
 
     let to_endpoint =
         |address: &SocketAddr| Endpoint { host: address.ip().to_string(), port: address.port() };
@@ -168,14 +160,14 @@ async fn look_up(state: &NodeState, name: &Endpoint) {
 }
 
 /// Whether neither a lock nor a marker is waiting for the sentinels.
-pub(super) fn has_enough_evidence(state: &NodeState, needed: Instant) -> bool {
-    let is_proven = state.failover.succession().evidence.proves(needed, &state.protections);
+pub(super) fn has_enough_evidence(state: &SentinelState, needed: Instant) -> bool {
+    let is_proven = state.failover.succession().evidence.proves(needed, &state.node.protections);
     is_proven && !lacks_marker(state)
 }
 
 /// Whether the master needs a marker, and too few sentinels have named it for that.
-fn lacks_marker(state: &NodeState) -> bool {
+fn lacks_marker(state: &SentinelState) -> bool {
     let is_marked =
-        state.connectivity.now().session().is_some_and(|session| session.marker.marker().is_some());
-    !is_marked && !state.failover.succession().evidence.may_get_marker(&state.protections)
+        state.node.connectivity.now().session().is_some_and(|session| session.marker.marker().is_some());
+    !is_marked && !state.failover.succession().evidence.may_get_marker(&state.node.protections)
 }

@@ -10,13 +10,11 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use super::listing::read_info;
 use super::roster::MAX_OTHERS;
 use super::warnings::{Risk, warn_until_resolved};
-use super::{Query, SentinelReply, poll_pause, query_timeout};
+use super::{Query, SentinelReply, SentinelState, poll_pause, query_timeout};
 use crate::backend::connection::task::{sleep, within};
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::{field, has_replicated};
-use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
-use crate::backend::redis::transport::login;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::compact::boxed;
 use crate::node::Cause;
@@ -31,7 +29,7 @@ const MAX_TICK: Duration = Duration::from_millis(30);
 
 /// Queries each new suspect immediately, and then periodically, because a failover can be abandoned
 /// and a silent replica can reply later.
-pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> ! {
+pub(super) async fn investigate(state: &SentinelState, master: &Endpoint) -> ! {
     loop {
         // A new suspect starts a new round, because earlier replies of the sentinels say nothing
         // about it.
@@ -44,7 +42,7 @@ pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> ! {
 }
 
 /// Queries the suspects and the sentinels once, and then waits until the next round is due.
-async fn run_round(state: &NodeState, master: &Endpoint) {
+async fn run_round(state: &SentinelState, master: &Endpoint) {
     let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
         state.failover.master().other_sentinels.clear();
@@ -64,25 +62,22 @@ async fn run_round(state: &NodeState, master: &Endpoint) {
     };
     join(join_all(inquiries), sentinels).await;
 
-    sleep(&*state.env, poll_pause(state)).await;
+    sleep(&*state.node.env, poll_pause(state)).await;
 }
 
 /// Asks every sentinel whether it is failing this master over. Records replies as they arrive, so a
 /// hung sentinel does not delay the others.
 pub(super) fn query_sentinels<'a>(
-    state: &'a NodeState,
+    state: &'a SentinelState,
     master: &'a Endpoint,
     suspects: &'a [Endpoint],
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
-        let Some(master_name) = state.config.master_name() else { return };
-        let sentinels = state.config.sentinels();
-        let sentinels = with_other_sentinels(state, sentinels);
-
-        let round_at = state.env.now();
+        let sentinels = with_other_sentinels(state);
+        let round_at = state.node.env.now();
         let mut queries = FuturesUnordered::new();
         for (index, sentinel) in sentinels.iter().enumerate() {
-            let query = Query { state, master_name, sentinel, with_details: true, round_at }.run();
+            let query = Query { state, sentinel, with_details: true, round_at }.run();
             let query = within_running_time(state, query);
             queries.push(async move { (index, query.await) });
         }
@@ -90,9 +85,9 @@ pub(super) fn query_sentinels<'a>(
         let mut reports_by_suspect = vec![vec![SentinelReport::Pending; sentinels.len()]; suspects.len()];
         let mut waited = Duration::ZERO;
         while !queries.is_empty() {
-            let tick_start = state.env.now();
-            let ended = within(&*state.env, TICK, queries.next()).await.flatten();
-            waited += state.env.now().saturating_since(tick_start).min(MAX_TICK);
+            let tick_start = state.node.env.now();
+            let ended = within(&*state.node.env, TICK, queries.next()).await.flatten();
+            waited += state.node.env.now().saturating_since(tick_start).min(MAX_TICK);
 
             for (suspect, reports) in suspects.iter().zip(&mut reports_by_suspect) {
                 if let Some((index, result)) = &ended {
@@ -104,8 +99,9 @@ pub(super) fn query_sentinels<'a>(
     })
 }
 
-/// Appends the unlisted sentinels to the `listed` ones, because any of them may lead a failover.
-fn with_other_sentinels(state: &NodeState, listed: &[Endpoint]) -> Vec<Endpoint> {
+/// Appends the unlisted sentinels to the listed ones, because any of them may lead a failover.
+fn with_other_sentinels(state: &SentinelState) -> Vec<Endpoint> {
+    let listed = state.sentinels();
     let others = state.failover.succession().other_sentinels(listed);
 
     let known = &mut state.failover.master().other_sentinels;
@@ -154,8 +150,8 @@ fn report(reply: &SentinelReply, master: &Endpoint, suspect: &Endpoint) -> Senti
 }
 
 /// Asks a suspect whether it has been promoted to replace its master.
-async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
-    let connect = async { state.dialer.open_tcp(state.dialer.resolve_fresh(replica).await?).await };
+async fn inquire(state: &SentinelState, replica: &Endpoint) -> Inquiry {
+    let connect = async { state.node.dialer.open_tcp(state.node.dialer.resolve_fresh(replica).await?).await };
     let address = match within_running_time(state, connect).await {
         Some(Ok((_, address))) => address,
         Some(Err(failure)) if failure.cause == Cause::Refused => return Inquiry::Stopped,
@@ -163,12 +159,12 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
     };
 
     let query = async {
-        let credentials = login::credentials(&state.dialer, &state.config.at(replica)).await?;
-        let (opened, _) =
-            ConnectionGuard::connect(&state.dialer, replica, vec![address], credentials.as_ref()).await?;
+        let opened =
+            ConnectionGuard::open_at(&state.node.dialer, &state.node.config.at(replica), vec![address])
+                .await?;
         read_info(&opened.connection, vec!["all".into()]).await
     };
-    let info = match within(&*state.env, evidence_timeout(state), query).await {
+    let info = match within(&*state.node.env, evidence_timeout(state), query).await {
         Some(Ok(info)) => info,
         Some(Err(_)) => return Inquiry::Unreachable,
         None => return Inquiry::Silent,
@@ -208,19 +204,19 @@ pub(super) fn is_successor(info: &str, replication_id: &str) -> bool {
 
 /// The timeout for collecting evidence. It is shorter than the timeout of any connection step, so
 /// that silence is not mistaken for a failed login.
-pub(super) fn evidence_timeout(state: &NodeState) -> Duration {
-    query_timeout(state).min(state.config.server.access.connect_timeout / 2)
+pub(super) fn evidence_timeout(state: &SentinelState) -> Duration {
+    query_timeout(state).min(state.node.config.server.access.connect_timeout / 2)
 }
 
 /// Runs `work` with the evidence timeout. The timeout is split into slices, so that a pause of this
 /// process uses up only one of them. Otherwise it could expire during the pause, although the reply
 /// had arrived.
-async fn within_running_time<T>(state: &NodeState, work: impl Future<Output = T> + Send) -> Option<T> {
+async fn within_running_time<T>(state: &SentinelState, work: impl Future<Output = T> + Send) -> Option<T> {
     const SLICES: u32 = 4;
 
     let mut work = pin!(work);
     for _ in 0..SLICES {
-        if let Some(output) = within(&*state.env, evidence_timeout(state) / SLICES, &mut work).await {
+        if let Some(output) = within(&*state.node.env, evidence_timeout(state) / SLICES, &mut work).await {
             return Some(output);
         }
     }
@@ -321,7 +317,7 @@ mod tests {
         let sentinel = FakeRedis::sentinel_of(&master).await;
         sentinel.state().is_stalled = true;
         let env = ManualEnv::new();
-        let state = start_node(behind([&sentinel]), env.clone()).state.clone();
+        let state = sentinel_state(&start_node(behind([&sentinel]), env.clone()));
 
         let suspects = [local(2)];
         state.failover.master().replicas.announce(local(2), Duration::ZERO);
@@ -336,7 +332,7 @@ mod tests {
 
         let grant = PendingGrant { ttl: MAX_TTL, node_timeout: SECOND, position: None };
         assert_eq!(
-            state.failover.master().replicas.decide(&grant, &state.protections, START),
+            state.failover.master().replicas.decide(&grant, &state.node.protections, START),
             Decision::Wait
         );
     }

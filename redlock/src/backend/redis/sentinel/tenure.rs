@@ -9,11 +9,9 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 
 use super::claims::query_info;
-use super::{Replies, WaitFor, brief_timeout, query_all, query_timeout, succession};
+use super::{Replies, SentinelState, WaitFor, brief_timeout, query_all, query_timeout, succession};
 use crate::backend::connection::task::sleep;
 use crate::backend::redis::codec::server_info::field;
-use crate::backend::redis::session::state::NodeState;
-use crate::backend::settings::endpoint::Endpoint;
 use crate::protocol::safety::failover::succession::Tenure;
 
 /// The pause between two rounds of queries.
@@ -21,43 +19,43 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A server subtracts whole seconds, so an age can be too great by this much.
 const ROUNDING: Duration = Duration::from_secs(1);
 
-pub(super) async fn ask_on_demand(state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> ! {
+pub(super) async fn ask_on_demand(state: &SentinelState) -> ! {
     loop {
         state.failover.tenure_due.notified().await;
-        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+        let Some(session) = state.node.session() else { continue };
         let replicas = succession::unwatched_replicas(state, &session);
         if replicas.is_empty() {
             continue;
         }
 
-        let asked_at = state.env.now();
+        let asked_at = state.node.env.now();
         let infos = join_all(replicas.iter().map(|replica| query_info(state, replica)));
-        let (infos, replies) = join(infos, hear_sentinels(state, master_name, sentinels)).await;
+        let (infos, replies) = join(infos, hear_sentinels(state)).await;
 
-        let at = state.env.now();
+        let at = state.node.env.now();
         let history = state.failover.master().replication_id.clone();
         for (replica, info) in replicas.iter().zip(infos) {
             let Ok(info) = info else { continue };
             let Some(age) = age(&info, &history, seen_as_replica_for(&replies)) else { continue };
             state.failover.succession().evidence.record_tenure(replica, Tenure { at, age }, asked_at);
         }
-        sleep(&*state.env, PAUSE).await;
+        sleep(&*state.node.env, PAUSE).await;
     }
 }
 
 /// Collects the replies of the sentinels that are in reach. A grant is waiting, and most sentinels
 /// are probably down, so the first round is brief.
-async fn hear_sentinels(state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> Replies {
+async fn hear_sentinels(state: &SentinelState) -> Replies {
     // The addresses of unlisted sentinels may drop this client's packets. Wait for them only if one
     // has ever replied.
     let reaches_unlisted = state.failover.succession().evidence.has_heard_unlisted_sentinel();
     let wait = if reaches_unlisted { WaitFor::All } else { WaitFor::Listed };
 
-    let replies = query_all(state, master_name, sentinels, true, wait(Some(brief_timeout(state)))).await;
+    let replies = query_all(state, true, wait(Some(brief_timeout(state)))).await;
     if !replies.ballots.is_empty() {
         return replies;
     }
-    query_all(state, master_name, sentinels, true, WaitFor::All(Some(query_timeout(state)))).await
+    query_all(state, true, WaitFor::All(Some(query_timeout(state)))).await
 }
 
 /// The time since a sentinel last saw any of the replicas as a master. They are not told apart,

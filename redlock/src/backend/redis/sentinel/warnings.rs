@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::backend::redis::session::state::NodeState;
+use super::SentinelState;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::id::Instant;
@@ -49,29 +49,29 @@ struct Warning {
 pub(super) struct Warnings(Mutex<Vec<Warning>>);
 
 /// Logs a cause that every renewal detects again, unless it was seen recently.
-pub(super) fn warn(state: &NodeState, cause: Risk) {
+pub(super) fn warn(state: &SentinelState, cause: Risk) {
     log(state, &cause, Ends::WhenUnseen);
 }
 
 /// Logs a cause that renewals do not detect, unless it was seen recently. It lasts until it is
 /// resolved.
-pub(super) fn warn_until_resolved(state: &NodeState, cause: Risk) {
+pub(super) fn warn_until_resolved(state: &SentinelState, cause: Risk) {
     log(state, &cause, Ends::WhenResolved);
 }
 
-fn log(state: &NodeState, cause: &Risk, ends: Ends) {
-    let is_new = state.failover.warnings.record(cause, ends, state.env.now());
+fn log(state: &SentinelState, cause: &Risk, ends: Ends) {
+    let is_new = state.failover.warnings.record(cause, ends, state.node.env.now());
     if is_new {
-        events::failover_unprotected(&state.config.address(), &cause.description(), cause.advice());
+        events::failover_unprotected(&state.node.config.address(), &cause.description(), cause.advice());
     }
 }
 
 /// Logs that protection is restored, if all causes have ended. Call this after a renewal that every
 /// replica has acknowledged.
-pub(super) fn report_protection(state: &NodeState) {
-    let have_ended = state.failover.warnings.clear_if_ended(state.env.now());
+pub(super) fn report_protection(state: &SentinelState) {
+    let have_ended = state.failover.warnings.clear_if_ended(state.node.env.now());
     if have_ended {
-        events::failover_protected_again(&state.config.address());
+        events::failover_protected_again(&state.node.config.address());
     }
 }
 

@@ -188,7 +188,7 @@ pub(crate) async fn keep_signed(state: &NodeState) -> ! {
 
     loop {
         sleep(&*state.env, sign_interval(state)).await;
-        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+        let Some(session) = state.session() else { continue };
 
         let signed =
             sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof).await;
@@ -201,7 +201,7 @@ pub(crate) async fn keep_signed(state: &NodeState) -> ! {
 /// The pause between two signatures. A signature is valid for `maxExpiration`, so it is renewed
 /// several times within that period.
 fn sign_interval(state: &NodeState) -> Duration {
-    let Some(session) = state.connectivity.now().session().cloned() else { return MIN_SIGN_INTERVAL };
+    let Some(session) = state.session() else { return MIN_SIGN_INTERVAL };
     let Some(marker) = session.marker.marker() else { return MIN_SIGN_INTERVAL };
 
     (marker.node_set.max_ttl / 4).clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)

@@ -205,9 +205,8 @@ fn read_facts<'a>(
         let trusts_aof = is_guarded && state.config.trust_aof;
 
         // Only read ahead for preflight on the first attempt. A later session is probed again
-        // before it is examined, which discards the readings. Most masters of a Cluster would
-        // reject the check's key.
-        let reads_ahead = is_first_attempt && state.protections.preflight() && state.member_check.is_none();
+        // before it is examined, which discards the readings.
+        let reads_ahead = is_first_attempt && state.reads_ahead;
         let may_be_enough = is_first_attempt && state.config.fast_round_trip.is_some();
 
         // After a failed attempt, the server has probably restarted and lost its scripts.

@@ -4,21 +4,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fred::interfaces::Resp3Frame;
-use futures::future::BoxFuture;
-
 use super::marker::Marker;
 use super::preflight::Preview;
 use crate::backend::connection::dial::Dialer;
 use crate::backend::connection::reconnect::Connectivity;
 use crate::backend::connection::silence::Ttls;
-use crate::backend::fault::Fault;
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
-use crate::backend::redis::sentinel;
 use crate::backend::redis::transport::connection::Connection;
-use crate::backend::redis::transport::topology_query::TopologyQueries;
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant};
 use crate::node::Identity;
@@ -29,12 +23,10 @@ use crate::telemetry;
 
 /// The state that the node and its task share.
 pub(crate) struct NodeState {
+    /// The name of the node in errors.
+    pub(crate) address: Arc<str>,
     pub(crate) config: RedisConfig,
     pub(crate) dialer: Arc<Dialer>,
-    pub(crate) queries: TopologyQueries,
-    pub(crate) failover: sentinel::FailoverState,
-    /// Only set for a master of a Cluster.
-    pub(crate) member_check: Option<Box<dyn MemberCheck>>,
     pub(crate) protections: Protections,
     pub(crate) env: Arc<dyn Env>,
     pub(crate) clock: Mutex<NodeClock>,
@@ -43,6 +35,8 @@ pub(crate) struct NodeState {
     /// The timeout for loading the scripts in the next setup, as a multiple of the connect timeout.
     pub(crate) load_timeout_factor: AtomicU32,
     pub(crate) ttls: Ttls,
+    /// Whether the first handshake takes the readings for preflight.
+    pub(crate) reads_ahead: bool,
     /// Whether no session has been set up yet.
     pub(crate) is_new: AtomicBool,
     /// Whether the addresses of the host name have been compared, which is done only once.
@@ -54,23 +48,6 @@ pub(crate) struct NodeState {
     pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) connectivity: Connectivity<Session>,
     pub(crate) telemetry: telemetry::Link,
-}
-
-/// Checks that the address of a Cluster's master leads to a member of that Cluster.
-pub(crate) trait MemberCheck: Send + Sync {
-    /// Whether a new connection should send `CLUSTER SLOTS`.
-    fn needs_slots(&self) -> bool;
-
-    /// Fails if the server of a new session is a stranger. `slots` is its reply to that command, if
-    /// it was sent.
-    fn verify<'a>(
-        &'a self,
-        session: &'a Session,
-        slots: Option<Result<Resp3Frame, Fault>>,
-    ) -> BoxFuture<'a, Result<(), Fault>>;
-
-    /// Whether any server at this address has proved to be a member.
-    fn is_confirmed(&self) -> bool;
 }
 
 /// A connection to a server that has been identified and has our scripts.
@@ -107,6 +84,34 @@ impl Session {
 }
 
 impl NodeState {
+    /// `config` must already be validated.
+    pub(crate) fn new(config: RedisConfig, dialer: Arc<Dialer>, protections: Protections) -> Self {
+        let address = config.address().into();
+        Self {
+            telemetry: telemetry::Link::new(&address),
+            address,
+            env: Arc::clone(&dialer.env),
+            ttls: Ttls::new(&dialer.access),
+            config,
+            dialer,
+            protections,
+            clock: Mutex::default(),
+            identified_at: Mutex::default(),
+            load_timeout_factor: 1.into(),
+            reads_ahead: protections.preflight(),
+            is_new: true.into(),
+            is_name_checked: false.into(),
+            has_failed: false.into(),
+            turn: tokio::sync::Mutex::new(()),
+            connectivity: Connectivity::new(),
+        }
+    }
+
+    /// The current session, if the node is connected.
+    pub(crate) fn session(&self) -> Option<Arc<Session>> {
+        self.connectivity.now().session().cloned()
+    }
+
     /// Records the server's clock, from the reply to a request that was sent at `sent`.
     pub(crate) fn sample(&self, micros: u64, sent: Instant) {
         let received = self.env.now();

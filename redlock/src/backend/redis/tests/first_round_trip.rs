@@ -7,6 +7,7 @@ use super::server::*;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::session::preflight;
+use crate::backend::redis::start;
 use crate::backend::redis::{RedisConfig, RedisNode};
 use crate::id::FencingToken;
 use crate::node::Node;
@@ -124,7 +125,7 @@ async fn no_command_has_more_than_ten_words() {
 #[tokio::test]
 async fn first_probe_starts_the_handshake_of_a_builders_node() {
     let server = FakeRedis::marked().await;
-    let node = RedisNode::validated(config(&server), ManualEnv::new(), Default::default()).unwrap();
+    let node = start::plain(config(&server), ManualEnv::new(), Default::default()).unwrap();
     assert!(node.task.get().is_none());
 
     assert!(Arc::clone(&node).probe().await.unwrap().ceiling.is_some());

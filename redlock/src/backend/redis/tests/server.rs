@@ -11,7 +11,7 @@ pub(crate) use crate::backend::connection::fixture::*;
 use crate::backend::marker::marker_text;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::code;
-use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::sentinel::SentinelState;
 use crate::backend::redis::{RedisConfig, RedisNode};
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::{MutexGuard, lock};
@@ -171,9 +171,14 @@ pub(crate) async fn connect(config: RedisConfig) -> Arc<RedisNode> {
     node
 }
 
-/// The state of a node whose background task never runs.
-pub(crate) fn idle_state(config: RedisConfig) -> Arc<NodeState> {
-    Arc::clone(&start_node(config, ManualEnv::new()).state)
+/// A state for Sentinel's code that shares the connection of `node`, and that no task uses.
+pub(crate) fn sentinel_state(node: &RedisNode) -> SentinelState {
+    SentinelState::new(Arc::clone(&node.state), "main".to_owned())
+}
+
+/// The state of a node behind sentinels whose background task never runs.
+pub(crate) fn idle_state(config: RedisConfig) -> SentinelState {
+    sentinel_state(&start_node(config, ManualEnv::new()))
 }
 
 pub(crate) fn acquire(node: &Arc<RedisNode>) -> NodeFuture<Reply> {

@@ -39,7 +39,24 @@ impl ConnectionGuard {
     }
 
     /// Opens an additional connection to the server of `config`, and logs in.
-    pub(crate) fn open<'a>(
+    pub(crate) async fn open(dialer: &Dialer, config: &RedisConfig) -> Result<Self, Fault> {
+        let credentials = login::credentials(dialer, config).await?;
+        Self::open_as(dialer, config, credentials.as_ref()).await
+    }
+
+    /// Like [`open`](Self::open), but connects to one of these addresses of the server.
+    pub(crate) async fn open_at(
+        dialer: &Dialer,
+        config: &RedisConfig,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Self, Fault> {
+        let credentials = login::credentials(dialer, config).await?;
+        let (opened, _) = Self::connect(dialer, &config.endpoint(), addresses, credentials.as_ref()).await?;
+        Ok(opened)
+    }
+
+    /// Like [`open`](Self::open), but logs in with these credentials.
+    pub(crate) fn open_as<'a>(
         dialer: &'a Dialer,
         config: &'a RedisConfig,
         credentials: Option<&'a Credentials>,

@@ -92,7 +92,7 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Fault>> + Send>(
     let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
     // Try the token on a new connection first. From 7.2 on, Redis may not reply to a rejected AUTH
     // on a busy connection, and we would then have to close that connection.
-    let trial = ConnectionGuard::open(dialer, config, Some(&credentials)).await.map(drop);
+    let trial = ConnectionGuard::open_as(dialer, config, Some(&credentials)).await.map(drop);
 
     // Carry on if the trial may have failed because the server is at its connection limit. The open
     // connection's login must not expire for that reason.

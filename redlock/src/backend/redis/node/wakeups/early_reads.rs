@@ -56,7 +56,7 @@ impl WakeupConnection {
     }
 
     async fn read_untracked(&self, key: &[u8]) -> Option<KeyState> {
-        let session = self.node_state.connectivity.now().session().cloned()?;
+        let session = self.node_state.session()?;
         match session.connection.command("PTTL", vec![key.into()]).await {
             Ok(Resp3Frame::Number { data, .. }) => Some(KeyState::of_pttl(data)),
             _ => None,

@@ -92,7 +92,7 @@ impl KeyWatch {
         self.watcher.skip_earlier();
 
         let state = &self.user.0.node_state;
-        let Some(session) = state.connectivity.now().session().cloned() else {
+        let Some(session) = state.session() else {
             let why = Fault::not_applied(NodeErrorKind::Unreachable, "the main connection has ended");
             return Err(watch_error(&self.node, &why));
         };
