@@ -2,7 +2,8 @@
 //! does I/O.
 //!
 //! An [`operation`] is encoded as the [`keys`] and the [`packed`] arguments for one of the
-//! [`scripts`]. [`reply`] parses the result, and [`failure`] classifies error replies.
+//! [`scripts`]. [`script_reply`] parses the result. [`reasons`] recognises the errors that prove
+//! that nothing has changed, and [`failure`] words them.
 
 #[cfg(feature = "testing")]
 pub(super) mod bench;
@@ -13,7 +14,9 @@ pub(super) mod keys;
 pub(super) mod operation;
 pub(super) mod packed;
 pub(super) mod readers;
+pub(super) mod reasons;
 pub(super) mod reply;
 pub(super) mod script_call;
+pub(super) mod script_reply;
 pub(super) mod scripts;
 pub(super) mod server_info;

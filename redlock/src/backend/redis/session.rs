@@ -8,6 +8,7 @@ pub(super) mod aof;
 mod carry_over;
 pub(super) mod failover;
 pub(super) mod handshake;
+mod load_timeout;
 pub(super) mod marker;
 pub(super) mod preflight;
 pub(super) mod roster;

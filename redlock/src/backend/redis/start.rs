@@ -103,6 +103,7 @@ pub(crate) fn start(config: RedisConfig, env: Arc<dyn Env>, protections: Protect
     }
 }
 
+/// Creates a node for a plain server. Unlike [`any_master`], this links none of Sentinel's code.
 pub(super) fn plain(
     config: RedisConfig,
     env: Arc<dyn Env>,

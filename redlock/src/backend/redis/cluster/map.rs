@@ -9,7 +9,7 @@ use super::members::Members;
 use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
-use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::reply::{self, items};
 use crate::backend::settings::endpoint::Endpoint;
 use crate::node::NodeErrorKind;
 
@@ -65,13 +65,6 @@ impl Slots {
     pub(super) fn is_complete(&self) -> bool {
         let assigned: i64 = self.ranges.iter().map(|range| i64::from(range.last - range.first) + 1).sum();
         assigned == SLOT_COUNT
-    }
-}
-
-fn items(frame: &Resp3Frame) -> &[Resp3Frame] {
-    match frame {
-        Resp3Frame::Array { data, .. } => data,
-        _ => &[],
     }
 }
 
@@ -139,9 +132,8 @@ fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, 
 
 /// Parses one entry of the reply: the first slot, the last slot, and their master.
 fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fault> {
-    let Resp3Frame::Array { data, .. } = entry else { return Err(malformed()) };
     // The remaining elements are replicas, which are not needed here.
-    let [first, last, master, ..] = data.as_slice() else { return Err(malformed()) };
+    let [first, last, master, ..] = items(entry) else { return Err(malformed()) };
     let first = slot(first)?;
     let last = slot(last)?;
 
@@ -166,8 +158,7 @@ fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
 }
 
 fn master_name(entry: &Resp3Frame, queried: &Endpoint) -> Option<(IpAddr, String)> {
-    let Resp3Frame::Array { data, .. } = entry else { return None };
-    let master = Member::read(data.get(2)?)?;
+    let master = Member::read(items(entry).get(2)?)?;
 
     let address = master.host(queried)?.parse().ok()?;
     let name = master.detail("hostname")?;
@@ -186,8 +177,7 @@ struct Member<'a> {
 
 impl<'a> Member<'a> {
     fn read(frame: &'a Resp3Frame) -> Option<Self> {
-        let Resp3Frame::Array { data, .. } = frame else { return None };
-        let [endpoint, Resp3Frame::Number { data: port, .. }, rest @ ..] = data.as_slice() else {
+        let [endpoint, Resp3Frame::Number { data: port, .. }, rest @ ..] = items(frame) else {
             return None;
         };
         let endpoint = match endpoint {

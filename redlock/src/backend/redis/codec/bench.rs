@@ -1,7 +1,8 @@
 //! The scripts and their arguments, for benchmarks that call them without this library.
 
 use super::operation::{Operation, Terms, TokenSpan};
-use super::scripts::{Guard, Script};
+use super::scripts::Script;
+use crate::backend::marker::marker_text::MarkerState;
 use crate::id::{FencingToken, OwnerToken};
 use crate::protections::Protections;
 
@@ -14,7 +15,7 @@ pub fn script_texts() -> [String; 3] {
     const UNPACK: &str = "cmsgpack.unpack(ARGV[1])";
     [(Script::Acquire, UNPACK), (Script::Extend, UNPACK), (Script::Release, "ARGV[1]")].map(
         |(script, values)| {
-            let text = script.render("benchmark", Guard::Off, &Protections::default());
+            let text = script.render("benchmark", &MarkerState::Unguarded, &Protections::default());
             // Benchmarks do not send a call id or a base time, so substitute fixed values for both.
             text.replacen(UNPACK, &format!("0, now - 1, {values}"), 1)
         },

@@ -20,9 +20,9 @@
 //! The first argument is packed. It starts with the [call id](super::call_id) and the *base*, which
 //! is a recent reading of the server's clock. On success, a script returns the id plus the
 //! microseconds since the base. Any other reply is `{id + code, clock}` followed by up to five
-//! values, which [`super::reply`] parses. A script that fails leaves no changes behind: it either
-//! reads before it writes, or undoes its writes. Once a script has written, Redis lets it finish
-//! regardless of the memory limit.
+//! values, which [`super::script_reply`] parses. A script that fails leaves no changes behind: it
+//! either reads before it writes, or undoes its writes. Once a script has written, Redis lets it
+//! finish regardless of the memory limit.
 //!
 //! The first line of each script contains the server's `run_id`, and scripts are only called by
 //! their hash (`EVALSHA`, never `EVAL`). So if another process takes over the address, it replies
@@ -47,19 +47,6 @@ pub(crate) use hashes::{Hashes, ScriptInputs, hash_of};
 
 /// The character that delimits a constant's name in a template.
 const PLACEHOLDER: char = '\0';
-
-/// The marker that the scripts of one connection expect on the server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Guard<'a> {
-    /// The restart guard is off, so no marker is expected.
-    Off,
-    /// The server has no valid marker for its current incarnation, so it grants nothing. `stored`
-    /// is the current value of the marker key.
-    Unmarked { stored: &'a str },
-    /// The server has this marker. Until the marker contains a floor for the fencing counters, the
-    /// server does not grant new locks.
-    Marked { text: &'a str, marker: &'a Marker },
-}
 
 /// The operations, in the order in which their scripts are loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -258,7 +245,12 @@ impl Script {
     }
 
     /// Renders the script for the server process `run_id`.
-    pub(crate) fn render(self, run_id: &str, guard: Guard<'_>, protections: &Protections) -> String {
+    pub(crate) fn render(
+        self,
+        run_id: &str,
+        marker: &MarkerState<String>,
+        protections: &Protections,
+    ) -> String {
         // Assembling the scripts costs more than the rest of a connection's setup, so cache the
         // templates for all connections.
         static TEMPLATES: [OnceLock<String>; Script::ALL.len()] =
@@ -272,7 +264,7 @@ impl Script {
 
         // The `run_id` in the first line gives the script a different hash for each server process.
         let mut text = format!("-- redlock {run_id}\n");
-        let constants = guard.constants();
+        let constants = marker_constants(marker);
         for part in template.split(PLACEHOLDER) {
             match constants.iter().find(|(name, _)| *name == part) {
                 Some((_, value)) => text.push_str(value),
@@ -282,11 +274,11 @@ impl Script {
         text
     }
 
-    /// The script with placeholders for the constants of a [`Guard`].
+    /// The script with placeholders for the [`marker_constants`].
     fn template(self, protections: &Protections) -> String {
         let mut constants = assemble::lua_constants();
         constants.extend(rust_constants());
-        for (name, _) in Guard::Off.constants() {
+        for (name, _) in marker_constants(&MarkerState::Unguarded) {
             constants.push((name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}")));
         }
 
@@ -335,52 +327,40 @@ impl Script {
     }
 }
 
-impl<'a> Guard<'a> {
-    pub(crate) fn of(marker: &'a MarkerState<String>) -> Self {
-        match marker {
-            MarkerState::Unguarded => Self::Off,
-            MarkerState::Unmarked { stored, .. } => Self::Unmarked { stored },
-            MarkerState::Marked { stored, text } => Self::Marked { text: stored, marker: &text.marker },
-        }
-    }
+/// The constants that describe the marker that the scripts expect. Without a valid one, the server
+/// grants nothing. Until the marker has a floor for the fencing counters, it grants no new locks.
+pub(crate) fn marker_constants(state: &MarkerState<String>) -> [(&'static str, String); 5] {
+    // A Lua number, which never equals the string that `GET` returns for the marker key.
+    const MATCHES_NOTHING: &str = "0";
 
-    /// The constants that describe the server's marker.
-    fn constants(self) -> [(&'static str, String); 5] {
-        // A Lua number, which never equals the string that `GET` returns for the marker key.
-        const MATCHES_NOTHING: &str = "0";
+    // The marker that the server must have in order to grant locks, or `nil` if the restart
+    // guard is off.
+    let expected = match state {
+        MarkerState::Unguarded => "nil".to_owned(),
+        MarkerState::Unmarked { .. } => MATCHES_NOTHING.to_owned(),
+        MarkerState::Marked { stored, .. } => quoted(stored),
+    };
 
-        // The marker that the server must have in order to grant locks, or `nil` if the restart
-        // guard is off.
-        let expected = match self {
-            Self::Off => "nil".to_owned(),
-            Self::Unmarked { .. } => MATCHES_NOTHING.to_owned(),
-            Self::Marked { text, .. } => quoted(text),
-        };
+    // The value of the marker key when the session was set up. It is only embedded in a script
+    // if it is plain text, and so is safe to quote.
+    let stored = match state {
+        MarkerState::Unmarked { stored, .. } if marker_text::is_plain(stored) => quoted(stored),
+        _ => expected.clone(),
+    };
 
-        // The value of the marker key when the session was set up. It is only embedded in a script
-        // if it is plain text, and so is safe to quote.
-        let stored = match self {
-            Self::Unmarked { stored } if marker_text::is_plain(stored) => quoted(stored),
-            _ => expected.clone(),
-        };
+    // Fencing counters start above the floor. A quarantined server does not have a floor yet.
+    let marker = state.marker();
+    let floor = marker.map_or(Some(0), |marker| marker.floor);
+    let end = marker.map_or(0, |marker| marker.until);
+    let admission = marker.and_then(Marker::latest_admission).unwrap_or(0);
 
-        let marker = match self {
-            Self::Marked { marker, .. } => Some(marker),
-            Self::Off | Self::Unmarked { .. } => None,
-        };
-        // Fencing counters start above the floor. A quarantined server does not have a floor yet.
-        let floor = marker.map_or(Some(0), |marker| marker.floor);
-        let end = marker.map_or(0, |marker| marker.until);
-        let admission = marker.and_then(Marker::latest_admission).unwrap_or(0);
-
-        [
-            ("MARKER", expected),
-            ("STORED", stored),
-            ("FLOOR", floor.map_or_else(|| "nil".to_owned(), |floor| floor.to_string())),
-            ("QUARANTINE_END", end.to_string()),
-            ("LATEST_ADMISSION", admission.to_string()),
-        ]
-    }
+    [
+        ("MARKER", expected),
+        ("STORED", stored),
+        ("FLOOR", floor.map_or_else(|| "nil".to_owned(), |floor| floor.to_string())),
+        ("QUARANTINE_END", end.to_string()),
+        ("LATEST_ADMISSION", admission.to_string()),
+    ]
 }
 
 /// The constants that the scripts share with the Rust code.
@@ -438,7 +418,7 @@ mod tests {
     use super::*;
 
     fn render(script: Script, protections: &Protections) -> String {
-        script.render("a", Guard::Off, protections)
+        script.render("a", &MarkerState::Unguarded, protections)
     }
 
     /// The snapshot is for an admitted server with the process id `run1` and the floor
@@ -447,8 +427,8 @@ mod tests {
     fn acquire_matches_its_snapshot() {
         let text = "1 0000000000000abc 000000000000feed 1 3 2 30000 1700000000000000 1700000030302000 \
                     1700000000000077 a run1 repl1";
-        let marker = &marker_text::parse(text).unwrap().marker;
-        let script = Script::Acquire.render("run1", Guard::Marked { text, marker }, &Protections::default());
+        let marker = MarkerState::Marked { stored: text.to_owned(), text: marker_text::parse(text).unwrap() };
+        let script = Script::Acquire.render("run1", &marker, &Protections::default());
         // The snapshot is indented for readability, so trim its lines.
         let snapshot = include_str!("scripts/acquire.snapshot").lines().map(str::trim);
         assert!(snapshot.eq(script.lines()), "scripts/acquire.snapshot differs from:\n{script}");
@@ -458,7 +438,7 @@ mod tests {
     fn another_process_has_other_scripts() {
         for script in Script::ALL {
             let [one, other] =
-                ["a", "b"].map(|run_id| script.render(run_id, Guard::Off, &Default::default()));
+                ["a", "b"].map(|run_id| script.render(run_id, &MarkerState::Unguarded, &Default::default()));
             assert_ne!(one, other);
             assert!(one.lines().skip(1).eq(other.lines().skip(1)));
         }

@@ -3,26 +3,18 @@
 //! Valkey reports the Redis version that it is compatible with as `redis_version`. It uses separate
 //! fields for its own version and mode.
 
+mod refusals;
+
 use std::time::Duration;
 
 use crate::backend::fault::Fault;
-use crate::node::{Cause, Identity, Incarnation, NodeErrorKind};
+use crate::node::{Identity, Incarnation};
 
 /// The oldest version that is accepted.
 const MIN_VERSION: (u32, u32) = (6, 0);
 
 /// Stands for an id that the server does not report.
 const NO_ID: &str = "";
-
-/// Servers that speak the Redis protocol but cannot hold locks safely. Each entry has an `INFO`
-/// field that identifies such a server, and the reason.
-const UNSUPPORTED: [(&str, &str); 2] = [
-    ("garnet_version", "Garnet, whose scripts are not atomic by default, so two clients could get one lock"),
-    (
-        "kvrocks_version",
-        "Kvrocks, which reports no process id and is not known to run the lock's scripts correctly",
-    ),
-];
 
 /// A server that can be a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,21 +40,22 @@ impl Server {
     /// Parses the `server` and `replication` sections of `INFO`. Fails unless the server is a
     /// supported master.
     pub(crate) fn from_info(server: &str, replication: &str) -> Result<Self, Fault> {
-        if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
-            return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
+        // These servers speak the Redis protocol, but cannot hold locks safely.
+        if field(server, "garnet_version").is_some() {
+            return Err(refusals::garnet());
+        }
+        if field(server, "kvrocks_version").is_some() {
+            return Err(refusals::kvrocks());
         }
 
         let mode = field(server, "server_mode").or(field(server, "redis_mode"));
         if mode == Some("sentinel") {
-            let detail = "the server is a Sentinel, which stores no locks; give masterName and addrs in \
-                          [lock.redis] (RedisConfig::sentinel), or the address of a master";
-            return Err(unsupported(detail));
+            return Err(refusals::sentinel());
         }
 
-        let compatible = field(server, "redis_version").ok_or_else(|| missing("redis_version"))?;
+        let compatible = field(server, "redis_version").ok_or_else(|| refusals::missing("redis_version"))?;
         if !is_at_least(compatible, MIN_VERSION) {
-            let detail = format!("the server is version {compatible}; 6.0 or later is needed");
-            return Err(unsupported(detail));
+            return Err(refusals::old_version(compatible));
         }
 
         let run_id = id(server, "run_id")?;
@@ -97,12 +90,7 @@ impl Server {
 
     /// Fails unless the server reports the ids that a marker contains.
     pub(crate) fn require_ids(&self) -> Result<(), Fault> {
-        let Some(field) = self.missing_id() else { return Ok(()) };
-        Err(unsupported(format!(
-            "the server's INFO has no {field}, so the restart guard cannot detect a restart or failover; if \
-             you can accept a lock being granted twice, use it as the only node with restartGuard = false"
-        ))
-        .with_cause(Cause::Unguardable))
+        self.missing_id().map_or(Ok(()), |field| Err(refusals::unguardable(field)))
     }
 
     /// Whether one script may access the keys of several locks. That rules out Cluster members, and
@@ -175,7 +163,7 @@ fn id(info: &str, name: &str) -> Result<String, Fault> {
     let id = field(info, name).unwrap_or(NO_ID);
     let is_plain = id.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
     if id.len() > 64 || !is_plain {
-        return Err(missing(name));
+        return Err(refusals::missing(name));
     }
 
     Ok(id.to_owned())
@@ -184,20 +172,9 @@ fn id(info: &str, name: &str) -> Result<String, Fault> {
 fn require_master(replication: &str) -> Result<(), Fault> {
     match field(replication, "role") {
         Some("master") => Ok(()),
-        Some(role @ ("slave" | "replica")) => {
-            let master = match (field(replication, "master_host"), field(replication, "master_port")) {
-                (Some(host), Some(port)) => format!(" of {host}:{port}"),
-                _ => String::new(),
-            };
-            let detail =
-                format!("the server is a replica{master} (role:{role}); a lock node must be a master");
-            Err(Fault::not_applied(NodeErrorKind::ReadOnly, detail))
-        }
-        Some("active-replica") => Err(unsupported(
-            "the server is an active replica of KeyDB (role:active-replica), so another master could \
-             grant the same lock; set active-replica no",
-        )),
-        _ => Err(missing("role")),
+        Some(role @ ("slave" | "replica")) => Err(refusals::replica(role, replication)),
+        Some("active-replica") => Err(refusals::active_replica()),
+        _ => Err(refusals::missing("role")),
     }
 }
 
@@ -215,16 +192,6 @@ pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
         }
     }
     None
-}
-
-fn unsupported(detail: impl Into<String>) -> Fault {
-    Fault::not_applied(NodeErrorKind::Unsupported, detail)
-}
-
-fn missing(name: &str) -> Fault {
-    let detail =
-        format!("the server's INFO has no usable {name}; is it Redis or Valkey, version 6.0 or later?");
-    Fault::not_applied(NodeErrorKind::Protocol, detail)
 }
 
 /// The server's own version in its INFO.
@@ -257,6 +224,7 @@ pub(crate) fn were_statistics_reset(info: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::NodeErrorKind;
 
     const MASTER: &str = "# Replication\r\nrole:master\r\nmaster_replid:77aa\r\nmaster_replid2:00\r\n";
 

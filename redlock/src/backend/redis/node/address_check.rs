@@ -1,5 +1,4 @@
-//! Checks that a master's address always leads to the same server. A client compares the addresses
-//! of a host name at its start, and an operator's check also looks behind load balancers.
+//! Checks that all addresses of a host name lead to the same master, when a node first connects.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,49 +8,27 @@ use futures::future::{FutureExt as _, try_join};
 use tokio::sync::oneshot;
 
 use crate::backend::access::credentials::Credentials;
-use crate::backend::connection::addresses::{self, Wording};
+use crate::backend::connection::addresses::Wording;
 use crate::backend::connection::dial::shared_name;
-use crate::backend::examine::diagnosis;
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::server_reads::read_server;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::{Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
-use crate::backend::redis::transport::login;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::node::{Diagnosis, Finding};
 use crate::protocol::safety::addresses::StoreIdentity;
 
-const WORDING: Wording = Wording { stores: "Redis servers", remedy: "give each server as a node of its own" };
+pub(super) const WORDING: Wording =
+    Wording { stores: "Redis servers", remedy: "give each server as a node of its own" };
 
 /// The id of a server process. Servers that report no id all compare as equal.
-struct RunId(String);
+pub(super) struct RunId(pub(super) String);
 
 impl StoreIdentity for RunId {
     fn is_same_store(&self, other: &Self) -> bool {
         self.0 == other.0
     }
-}
-
-pub(crate) fn of_master(state: &Arc<NodeState>) -> Diagnosis {
-    diagnosis::on_io_thread(&state.env, state, |state, _| {
-        Box::pin(async move { compare_connections(&state).await })
-    })
-}
-
-async fn compare_connections(state: &NodeState) -> Vec<Finding> {
-    let servers = [state.config.endpoint()];
-    addresses::compare_all(&state.dialer, &WORDING, &servers, |server, address| {
-        Box::pin(identify(state, server, address))
-    })
-    .await
-}
-
-async fn identify(state: &NodeState, server: &Endpoint, address: SocketAddr) -> Option<RunId> {
-    let credentials = login::credentials(&state.dialer, &state.config).await.ok()?;
-    let master = read_master(state, server, address, credentials.as_ref()).await?;
-    Some(RunId(master.run_id))
 }
 
 /// Runs the `handshake` of a new connection. Until the node has had a connection, also fails if
@@ -114,7 +91,7 @@ fn comparable_id(master: &Server) -> Option<RunId> {
 
 /// Reads a server's identity over a new connection. Returns `None` unless it is a master that
 /// accepts this login.
-async fn read_master(
+pub(super) async fn read_master(
     state: &NodeState,
     server: &Endpoint,
     address: SocketAddr,

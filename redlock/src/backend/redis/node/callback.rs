@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::outcome::{Decoded, Decoder};
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::reply::{Returned, ScriptReply};
+use crate::backend::redis::codec::script_reply::{Returned, ScriptReply};
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Outcome;

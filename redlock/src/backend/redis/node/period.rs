@@ -9,6 +9,7 @@ use crate::backend::record::period::parse;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::reply::items;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::config::acl;
@@ -72,8 +73,7 @@ impl RedisNode {
             }
         };
 
-        let stored = if let Resp3Frame::Array { data, .. } = &reply { data.get(1) } else { None };
-        match stored {
+        match items(&reply).get(1) {
             Some(Resp3Frame::Null) => Ok(None),
             Some(Resp3Frame::BlobString { data, .. }) => parse(&key, data).map(Some),
             _ => Err(not_redis("the period record in its reply is not a string")),

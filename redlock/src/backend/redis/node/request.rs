@@ -9,18 +9,18 @@ use super::callback::{Callback, Origin, Repeat};
 use super::outcome::{Decoded, Decoder};
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
-use crate::backend::redis::codec::operation::{MinCounter, Operation, Queued, Terms, TokenSpan};
+use crate::backend::redis::codec::operation::{MinCounter, Operation, Terms, TokenSpan};
 use crate::backend::redis::codec::readers::Action;
-use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::script_call::ScriptCall;
-use crate::backend::redis::codec::scripts::{Guard, Script};
+use crate::backend::redis::codec::script_reply::Returned;
+use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::session::script_loading;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Request;
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::{
-    AcquireRequest, ExtendRequest, Inspection, LockMode, NodeError, NodeFuture, NodeRequest, QueuePlace,
-    Raise, RaiseRequest, ReleaseRequest, Reply, ReplyTo, RevokeRequest,
+    AcquireRequest, ExtendRequest, LockMode, NodeError, NodeFuture, NodeRequest, Raise, RaiseRequest,
+    ReleaseRequest, Reply, ReplyTo, RevokeRequest,
 };
 
 /// Stands for "no timeout" where an `Option` would take more space.
@@ -129,17 +129,8 @@ impl RedisNode {
         self.send_script(session, name, operation, attempt, vote);
     }
 
-    pub(crate) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
-        self.send_untimed(name, Operation::Inspect, Returned::inspection, callback);
-    }
-
-    pub(crate) fn send_leave(self: &Arc<Self>, place: &QueuePlace, callback: ReplyTo<()>) {
-        let decoder = |returned: Returned| returned.was_held().map(drop);
-        self.send_untimed(&place.queue, Operation::Leave { ticket: place.ticket }, decoder, callback);
-    }
-
     /// Sends an operation whose caller has its own timeout.
-    fn send_untimed<T: 'static>(
+    pub(super) fn send_untimed<T: 'static>(
         self: &Arc<Self>,
         name: &LockName,
         operation: Operation,
@@ -235,22 +226,6 @@ impl RedisNode {
         Ok(Operation::Acquire { terms, fence, queue })
     }
 
-    /// Encodes the request's place in a wait queue. Returns `None` if it has none, or if the script
-    /// could not access the queue.
-    #[inline]
-    fn encode_place(&self, session: &Session, request: &AcquireRequest) -> Option<Queued> {
-        let place = request.place.as_ref()?;
-
-        // A semaphore's queue and its permits are in different hash slots, so one script cannot
-        // access both on a sharded server.
-        if session.connection.is_sharded() && place.queue.permit().is_some() {
-            return None;
-        }
-
-        let other_key = (place.queue != request.name).then(|| self.key(&place.queue));
-        Some(Queued { other_key, ticket: place.ticket })
-    }
-
     fn encode_extend(&self, request: &ExtendRequest) -> Result<Operation, NodeError> {
         let &ExtendRequest { owner, ttl, deadline, fence, restore, .. } = request;
         let description = request.description.clone();
@@ -298,8 +273,7 @@ impl RedisNode {
         }
 
         // Few clients ever revoke a lock, so this script is loaded on demand.
-        let guard = Guard::of(&session.marker);
-        let text = Script::Revoke.render(&session.server.run_id, guard, &self.state.protections);
+        let text = Script::Revoke.render(&session.server.run_id, &session.marker, &self.state.protections);
         let hash = script_loading::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.state.address))?;
 

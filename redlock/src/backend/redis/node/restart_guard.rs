@@ -9,7 +9,8 @@ use futures::future::{BoxFuture, join};
 use crate::backend::connection::reconnect::ControlRequest;
 use crate::backend::marker::marker_text;
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::reply::Returned;
+use crate::backend::redis::codec::operation::Operation;
+use crate::backend::redis::codec::script_reply::Returned;
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::session::marker::{Marker, MarkerUpdate, probe_call};
 use crate::backend::redis::session::state::Session;
@@ -69,7 +70,9 @@ impl RedisNode {
     }
 
     fn inspect_once(self: &Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        Arc::clone(self).await_reply(move |node, callback| node.send_inspect(&name, callback))
+        Arc::clone(self).await_reply(move |node, callback| {
+            node.send_untimed(&name, Operation::Inspect, Returned::inspection, callback)
+        })
     }
 
     /// Reads the server's ids, and requests a new session if this one no longer describes the

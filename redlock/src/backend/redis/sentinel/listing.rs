@@ -83,8 +83,7 @@ fn parse_listed(line: &str) -> Option<ListedReplica<Endpoint>> {
 
 impl MonitoredReplica {
     pub(super) fn parse_all(frame: &Resp3Frame) -> Vec<Self> {
-        let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
-        data.iter().filter_map(Self::parse).collect()
+        reply::items(frame).iter().filter_map(Self::parse).collect()
     }
 
     fn parse(frame: &Resp3Frame) -> Option<Self> {
@@ -118,8 +117,11 @@ pub(super) fn count_of_replicas(description: &Resp3Frame) -> Option<usize> {
 /// The number of backup clients in a reply to `SENTINEL REPLICAS`. A sentinel permanently counts
 /// each as a replica, but can never promote it, because its port is 0.
 pub(super) fn count_of_backups(replicas: &Resp3Frame) -> usize {
-    let Resp3Frame::Array { data, .. } = replicas else { return 0 };
-    data.iter().filter_map(reply::texts).filter(|fields| value_of(fields, "port") == Some("0")).count()
+    reply::items(replicas)
+        .iter()
+        .filter_map(reply::texts)
+        .filter(|fields| value_of(fields, "port") == Some("0"))
+        .count()
 }
 
 fn number(text: Option<&str>) -> Option<u64> {

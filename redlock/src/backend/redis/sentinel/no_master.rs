@@ -73,9 +73,12 @@ impl NoMaster {
 /// Whether the sentinel monitors no master at all, or has started monitoring ours since its last
 /// reply.
 async fn monitors_no_other(state: &SentinelState, sentinel: &Endpoint) -> bool {
+    let dialer = &state.node.dialer;
+    let Ok(addresses) = dialer.resolve(sentinel).await else { return false };
+
     let config = state.node.config.at_sentinel(sentinel);
     let query =
-        state.queries.send_after(&config, &state.node.dialer, "INFO", Vec::new(), vec!["sentinel".into()]);
+        state.queries.send_to(&config, dialer, addresses, "INFO", Vec::new(), vec!["sentinel".into()]);
     let Ok((_, frame)) = query.await else { return false };
     let info = reply::text(&frame).unwrap_or_default();
 

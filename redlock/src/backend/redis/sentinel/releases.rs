@@ -23,11 +23,12 @@ use super::listing::read_info;
 use super::suspects::is_successor;
 use crate::backend::connection::task::{sleep, within};
 use crate::backend::fault::Fault;
-use crate::backend::redis::codec::failure::{has_reason, server_error};
+use crate::backend::redis::codec::failure::{has_reason, not_redis, server_error};
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::operation::Operation;
-use crate::backend::redis::codec::reply::{self, ScriptReply};
+use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::script_reply::ScriptReply;
 use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::marker::Marker;
@@ -240,7 +241,12 @@ async fn set_up(state: &SentinelState, connection: &Arc<Connection>) -> Result<H
     }
 
     let bundle = Bundle::new(&state.node, &Server::from_info(&info, &info)?, &Marker::Unguarded);
-    bundle.load_if_missing(connection).await
+    if let Some(hashes) = bundle.run(connection, bundle.prepare_test()).await? {
+        return Ok(hashes);
+    }
+
+    let hashes = bundle.run(connection, bundle.prepare_load()).await?;
+    hashes.ok_or_else(|| not_redis("it has lost a script"))
 }
 
 async fn select_database(state: &SentinelState, connection: &Connection) -> Result<(), Fault> {

@@ -29,8 +29,7 @@ pub(super) struct Peer {
 
 impl Peer {
     pub(super) fn parse_all(frame: &Resp3Frame) -> Vec<Self> {
-        let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
-        data.iter().filter_map(Self::parse).collect()
+        reply::items(frame).iter().filter_map(Self::parse).collect()
     }
 
     fn parse(frame: &Resp3Frame) -> Option<Self> {

@@ -144,22 +144,13 @@ pub(crate) fn sign<'a>(
     })
 }
 
-/// Like [`sign`], but the signature is sent with the next request of this connection, and runs
-/// before it. An idle connection sends it with its first ping.
-pub(crate) fn sign_before_next_request(
-    connection: &Connection,
+/// The arguments of `EVALSHA` for a signature, or `None` if this server gets none.
+pub(super) fn sign_arguments(
     server: &Server,
     hashes: &Hashes,
     marker: &Marker,
     mode: AofMode,
-) {
-    if let Some(arguments) = sign_arguments(server, hashes, marker, mode) {
-        connection.send_with_next("EVALSHA", arguments);
-    }
-}
-
-/// The arguments of `EVALSHA` for a signature, or `None` if this server gets none.
-fn sign_arguments(server: &Server, hashes: &Hashes, marker: &Marker, mode: AofMode) -> Option<Vec<Value>> {
+) -> Option<Vec<Value>> {
     marker.marker()?;
 
     let process = match mode {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
 
-use super::handshake::{Facts, with_load_timeout};
+use super::handshake::Facts;
+use super::load_timeout::with_load_timeout;
 use super::marker::{self, Marker, MarkerUpdate};
 use super::script_loading::Bundle;
 use super::state::NodeState;
@@ -13,7 +14,7 @@ use super::{aof, script_loading};
 use crate::backend::fault::Fault;
 use crate::backend::marker::marker_text::{self, Text};
 use crate::backend::redis::codec::reply;
-use crate::backend::redis::codec::scripts::{Guard, Script};
+use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::codec::server_info::{Server, has_replicated, were_statistics_reset};
 use crate::backend::redis::transport::connection::Connection;
 use crate::protocol::safety::aof::AofVerdict;
@@ -132,7 +133,7 @@ async fn update(
     text: &Text,
     is_synced: bool,
 ) -> Result<Marker, Fault> {
-    let script = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &state.protections));
+    let script = server.bind(Script::Mark.render(&server.run_id, marker, &state.protections));
     let update = MarkerUpdate {
         expected: marker.stored().cloned().unwrap_or_default(),
         head: marker_text::head(text.marker.incarnation, &text.marker.node_set),

@@ -48,7 +48,7 @@ pub(crate) trait Failover: Send + Sync {
         Box::pin(ready(Ok(configured.clone())))
     }
 
-    /// Sends a command for `verify` when first polled, which is in the handshake's first round trip.
+    /// Sends a command for `verify` at the first poll, so that it joins the first round trip.
     fn identify<'a>(&'a self, _connection: &'a Connection) -> BoxFuture<'a, Identification> {
         Box::pin(ready(None))
     }

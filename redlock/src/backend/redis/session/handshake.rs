@@ -23,6 +23,7 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join4, join5, try_join};
 
 use super::carry_over::carry_over;
+use super::load_timeout::with_load_timeout;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview, Readings};
 use super::script_loading::{Bundle, ScriptSetup, has_general_receipt, load_echo};
@@ -31,19 +32,15 @@ use super::state::{NodeState, Session};
 use super::{aof, roster};
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::failure::not_redis;
-use crate::backend::redis::codec::keys;
-use crate::backend::redis::codec::reply::{self, ScriptReply};
-use crate::backend::redis::codec::script_call::ScriptCall;
-use crate::backend::redis::codec::scripts::{Hashes, Script};
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::script_reply::ScriptReply;
+use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::{Connection, Outcome};
 use crate::id::Instant;
 use crate::node::{ClockReading, Identity, NodeErrorKind};
 use crate::protocol::safety::aof::AofMode;
-
-/// The longest wait for the scripts to load, as a multiple of the connect timeout.
-const MAX_TIMEOUT_FACTOR: u32 = 16;
 
 /// The results of the first round trip.
 pub(crate) struct Facts {
@@ -119,7 +116,7 @@ pub(crate) fn set_up<'a>(
 
         let session = new_session(config, connection, facts, opened);
         if session.server.missing_id().is_some() {
-            let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Fault>);
+            let detection = connection.detect_shards(&session.hashes).map(Ok::<_, Fault>);
             state.dialer.timed("the test for shards", detection).await?;
         }
         Ok(session)
@@ -155,7 +152,11 @@ async fn open_with_loaded_scripts(
         return state.dialer.timed("the test for the scripts", test).await;
     }
 
-    aof::sign_before_next_request(connection, &facts.server, &bundle.hashes, &facts.marker, facts.aof);
+    // The signature runs ahead of the next request, which on an idle connection is its first ping.
+    if let Some(arguments) = aof::sign_arguments(&facts.server, &bundle.hashes, &facts.marker, facts.aof) {
+        connection.send_with_next("EVALSHA", arguments);
+    }
+
     Ok(Some(Opened {
         hashes: bundle.hashes.clone(),
         clocks: vec![facts.clock],
@@ -175,20 +176,6 @@ fn is_ordinary(state: &NodeState, facts: &Facts) -> bool {
     let may_be_inherited = facts.server.may_inherit_scripts() && facts.marker.marker().is_none();
 
     facts.probe.is_some() && is_fast && !may_be_inherited
-}
-
-/// Runs `load` with a timeout that grows each time it expires. If all clients of a slow server kept
-/// giving up and loading again, the server would stay too slow for any of them to succeed.
-pub(super) async fn with_load_timeout<T>(
-    state: &NodeState,
-    load: BoxFuture<'_, Result<T, Fault>>,
-) -> Result<T, Fault> {
-    let factor = state.load_timeout_factor.load(Ordering::Relaxed);
-    let in_time = state.dialer.timed_long(factor, "SCRIPT LOAD", load.map(Ok::<_, Fault>)).await;
-
-    let next_factor = if in_time.is_ok() { 1 } else { MAX_TIMEOUT_FACTOR.min(factor * 4) };
-    state.load_timeout_factor.store(next_factor, Ordering::Relaxed);
-    in_time?
 }
 
 /// The first round trip.
@@ -377,11 +364,4 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
 
     let ceiling = returned.counter_bound().ok()?;
     Some(Identity { ceiling, roster: roster.ok()?, ..facts.server.identity() })
-}
-
-/// Reads keys from several hash slots, so that the connection detects a sharding proxy before a
-/// real request fails because of it.
-async fn detect_shards(connection: &Connection, hashes: &Hashes) {
-    let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name));
-    connection.call_script(ScriptCall::new(hashes.of(Script::Inspect), keys)).await;
 }

@@ -9,14 +9,14 @@ use futures::future::{BoxFuture, join3};
 use super::roster;
 use crate::backend::fault::Fault;
 use crate::backend::marker::marker_text::{self, MarkerState};
-use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::failure::{later_marker, not_redis, unreadable_marker};
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::codec::{keys, reply};
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::{FencingToken, micros};
-use crate::node::{Cause, Identity, NodeErrorKind};
+use crate::node::Identity;
 use crate::protocol::safety::marker_change::QuarantineTimes;
 
 /// How far a counter can be ahead of the server's clock without being recorded in [`keys::TOP`], in
@@ -57,30 +57,16 @@ pub(crate) fn read<'a>(
 /// Reads the stored marker, which is empty if there is none. Fails if a newer version of this
 /// library wrote it.
 pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fault> {
-    let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(unreadable)?;
+    let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(unreadable_marker)?;
     let stored = match &frame {
         Resp3Frame::Null => "",
         frame => reply::text(frame).ok_or_else(|| not_redis("its reply to GET is not text"))?,
     };
 
     if marker_text::is_of_a_later_version(stored) {
-        let detail = format!(
-            "its marker ({}) was written by a later version of this library; update this client",
-            keys::MARKER
-        );
-        return Err(Fault::not_applied(NodeErrorKind::Foreign, detail).with_cause(Cause::LaterMarker));
+        return Err(later_marker());
     }
     Ok(stored.to_owned())
-}
-
-fn unreadable(failure: Fault) -> Fault {
-    let kind = match failure.kind {
-        // This is not a lock's key, so treat the error as transient. The node works again as soon
-        // as someone deletes the key.
-        NodeErrorKind::WrongType => NodeErrorKind::NotReady,
-        kind => kind,
-    };
-    failure.with_kind(kind).about(&format!("its marker ({}) cannot be read", keys::MARKER))
 }
 
 /// The call that compares the marker and reads the counter bound.

@@ -9,18 +9,21 @@
 
 mod batch;
 mod encoded;
+mod errors;
 mod flush;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod matching;
+mod open;
 mod output;
 mod queue;
 mod reader;
+mod recovery;
 mod resp;
+mod timeouts;
 
-use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -31,24 +34,24 @@ use futures::future::BoxFuture;
 use tokio::sync::{Notify, oneshot};
 
 use crate::backend::connection::dial::{Dialer, Stream};
-use crate::backend::connection::reconnect::{Control, ControlRequest};
+use crate::backend::connection::reconnect::Control;
 use crate::backend::fault::Fault;
-use crate::backend::redis::codec::failure::{closed_early, has_reason, refused_command};
 use crate::backend::redis::codec::operation::Operation;
-use crate::backend::redis::codec::reply::{self, ScriptReply};
+use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::script_reply::ScriptReply;
 use crate::backend::redis::codec::scripts::Hashes;
-use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::node::callback::Callback;
 use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, LockName};
-use crate::node::NodeErrorKind;
 use flush::{Flush, Flusher};
 use matching::{Awaited, Proof};
+pub(crate) use open::{open, reacts_anew};
 use output::Output;
 pub(crate) use queue::MAX_PENDING;
 use queue::Waiting;
 pub(crate) use reader::Reader;
+use recovery::Condition;
 
 /// The socket at which a server was reached.
 #[derive(Debug, Clone)]
@@ -64,12 +67,7 @@ pub(crate) enum Peer {
 pub(crate) struct Connection {
     env: Arc<dyn Env>,
     pub(crate) peer: Peer,
-    /// Whether the server has accepted a login. If so, `NOAUTH` means that the login has expired.
-    is_logged_in: AtomicBool,
-    /// Whether the server has refused a script because its keys were in different hash slots.
-    is_sharded: AtomicBool,
-    /// Whether the server has replied `NOSCRIPT` since the last session setup.
-    lacks_script: AtomicBool,
+    condition: Condition,
     output: Mutex<Output>,
     flusher: Flusher,
     /// Notifies the reader that a request has an earlier timeout than all others.
@@ -79,9 +77,6 @@ pub(crate) struct Connection {
     /// The server's clock in the latest script reply, minus one microsecond. Later scripts return
     /// their clock as an offset from this value.
     base: AtomicU64,
-    /// The error with which the server refused the latest `SCRIPT LOAD`, if the reason was that it
-    /// does not accept writes.
-    script_refusal: Mutex<Option<Fault>>,
     /// Why the connection ended, once it has.
     closed: OnceLock<Fault>,
     closing: Notify,
@@ -110,56 +105,24 @@ pub(crate) enum Outcome<T = Resp3Frame> {
     GivenUp(Duration),
 }
 
-/// Connects, with TLS if that is configured. Does not log in.
-pub(crate) fn open<'a>(
-    config: &'a RedisConfig,
-    dialer: &'a Dialer,
-) -> BoxFuture<'a, Result<(Arc<Connection>, Reader), Fault>> {
-    Box::pin(async move {
-        let (stream, peer) = open_stream(config, dialer).await?;
-        Ok(Connection::new(dialer, stream, peer))
-    })
-}
-
-pub(crate) async fn open_stream(config: &RedisConfig, dialer: &Dialer) -> Result<(Stream, Peer), Fault> {
-    #[cfg(windows)]
-    if config.socket.is_some() {
-        return Err(Fault::unix_only("a Unix socket"));
-    }
-    #[cfg(unix)]
-    if let Some(path) = &config.socket {
-        return Ok((dialer.open_unix(path).await?, Peer::Unix(path.clone())));
-    }
-
-    let (stream, address) = dialer.open(&config.endpoint()).await?;
-    Ok((stream, Peer::Tcp(address)))
-}
-
 impl Connection {
     pub(crate) fn new(dialer: &Dialer, stream: Stream, peer: Peer) -> (Arc<Self>, Reader) {
         let (input, stream) = stream.split();
         let connection = Arc::new_cyclic(|connection| Self {
             env: Arc::clone(&dialer.env),
             peer,
-            is_logged_in: AtomicBool::new(false),
-            is_sharded: AtomicBool::new(false),
-            lacks_script: AtomicBool::new(false),
+            condition: Condition::default(),
             output: Mutex::new(Output::new(stream)),
             flusher: Flusher::new(connection.clone()),
             timer_needed: Notify::new(),
             replies: AtomicU64::new(0),
             base: AtomicU64::new(0),
-            script_refusal: Mutex::default(),
             closed: OnceLock::new(),
             closing: Notify::new(),
             control: Control::default(),
         });
         let reader = Reader::new(Arc::clone(&connection), input, dialer.access.tls.is_some());
         (connection, reader)
-    }
-
-    pub(crate) fn on_login(&self) {
-        self.is_logged_in.store(true, Ordering::Release);
     }
 
     /// Sends a command when first polled, after the requests that were already sent.
@@ -279,6 +242,13 @@ impl Connection {
         self.flusher.arrange(flush);
     }
 
+    /// Sends the collected batches now.
+    pub(crate) fn send_collected(&self) {
+        let now = self.env.now();
+        let flush = lock(&self.output).send_collected(now);
+        self.flusher.arrange(flush);
+    }
+
     /// Locks the output, or fails if the connection has ended. The connection cannot be closed
     /// while the guard is held.
     fn open_output(&self) -> Result<MutexGuard<'_, Output>, Fault> {
@@ -293,61 +263,9 @@ impl Connection {
     fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Fault> {
         let output = self.open_output()?;
         if output.queue.is_full() {
-            let detail = format!("{MAX_PENDING} requests are already waiting for this node's replies");
-            return Err(Fault::not_applied(NodeErrorKind::Overloaded, detail));
+            return Err(errors::overloaded());
         }
         Ok(output)
-    }
-
-    /// Sets whether requests may be sent in batches. A member of a Cluster only accepts keys of one
-    /// slot.
-    pub(crate) fn allow_batches(&self, allow: bool) {
-        lock(&self.output).queue.allow_batches(allow && !self.is_sharded());
-    }
-
-    /// Whether the server is known to refuse scripts with keys of several slots.
-    pub(crate) fn is_sharded(&self) -> bool {
-        self.is_sharded.load(Ordering::Acquire)
-    }
-
-    /// Sets the connection up again, or closes it, if a reply requires that.
-    fn handle(&self, reply: &ScriptReply) {
-        match reply {
-            ScriptReply::Refused(text) if has_reason(text, "NOSCRIPT") => self.on_missing_script(),
-            // The server has become a replica.
-            ScriptReply::Refused(text) if has_reason(text, "READONLY") => {
-                self.control.send(ControlRequest::SetUp)
-            }
-            // The server is a proxy in front of a Cluster, so stop sending batches.
-            ScriptReply::Refused(text) if has_reason(text, "CROSSSLOT") => {
-                self.is_sharded.store(true, Ordering::Release);
-                self.allow_batches(false);
-            }
-            ScriptReply::Returned(returned) if returned.is_unmarked() => {
-                self.control.send(ControlRequest::SetUp)
-            }
-            ScriptReply::ProtocolError(_) => self.control.send(ControlRequest::Close),
-            ScriptReply::Returned(_) | ScriptReply::Refused(_) => {}
-        }
-    }
-
-    /// Requests a new session setup to reload the scripts. The setup reads the ids first, because
-    /// the server process may have changed.
-    pub(crate) fn on_missing_script(&self) {
-        self.set_echo_script(None);
-        self.lacks_script.store(true, Ordering::Release);
-        self.control.send(ControlRequest::SetUp);
-    }
-
-    /// Whether the server has replied `NOSCRIPT`, and no session setup has started reloading the
-    /// scripts yet.
-    pub(crate) fn lacks_script(&self) -> bool {
-        self.lacks_script.load(Ordering::Acquire)
-    }
-
-    /// Returns whether the server has replied NOSCRIPT since the last call of this function.
-    pub(crate) fn take_missing_script(&self) -> bool {
-        self.lacks_script.swap(false, Ordering::AcqRel)
     }
 
     /// Closes the connection and fails all pending requests. Operations that are still waiting for
@@ -396,17 +314,6 @@ impl Connection {
         self.replies.load(Ordering::Acquire)
     }
 
-    /// The error with which the server refused to load scripts, if it did. This happens when it is
-    /// out of memory.
-    pub(crate) fn script_refusal(&self) -> Option<Fault> {
-        lock(&self.script_refusal).clone()
-    }
-
-    /// Records the result of loading a script.
-    pub(crate) fn set_script_refusal(&self, refusal: Option<Fault>) {
-        *lock(&self.script_refusal) = refusal;
-    }
-
     /// Sends a command, and turns an error reply into a `Fault`. Every failure has
     /// `Effect::None`, even if the command may have run. A caller that depends on the effect must
     /// correct it.
@@ -425,28 +332,9 @@ impl Outcome {
     /// connection.
     pub(crate) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Fault> {
         match self {
-            Self::Replied(frame) => match reply::error(&frame) {
-                None => Ok(frame),
-                Some(text) => Err(refused_command(name, &text)),
-            },
-            Self::NotSent(failure) => Err(failure),
-            Self::Lost(why) if is_first => Err(closed_early(&format!("no reply to {name}: {why}"))),
-            // The server has replied before, so leave out the hint that it may not be Redis.
-            Self::Lost(why) => {
-                let detail = format!("the connection ended before the reply to {name}: {why}");
-                Err(Fault::not_applied(NodeErrorKind::Unreachable, detail))
-            }
-            Self::GivenUp(waited) => Err(Fault::not_applied(
-                NodeErrorKind::Timeout,
-                format!("no reply to {name} within {waited:.1?}"),
-            )),
+            Self::Replied(frame) if reply::error(&frame).is_none() => Ok(frame),
+            failed => Err(errors::of_command(failed, name, is_first)),
         }
-    }
-}
-
-impl fmt::Debug for Connection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection").field("closed", &self.closed).finish_non_exhaustive()
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use fred::bytes_utils::Str;
 
-use super::{Guard, Script};
+use super::Script;
 use crate::backend::marker::marker_text::MarkerState;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::server_info::Server;
@@ -31,21 +31,8 @@ pub(crate) struct ScriptInputs {
 impl ScriptInputs {
     /// The script as the server gets it.
     pub(crate) fn render(&self, script: Script) -> String {
-        let text = script.render(&self.server.run_id, Guard::of(&self.marker), &self.protections);
+        let text = script.render(&self.server.run_id, &self.marker, &self.protections);
         self.server.bind(text)
-    }
-
-    /// A hash of the inputs that can differ between the sessions of one server process.
-    pub(crate) fn digest(&self) -> Str {
-        let constants = Guard::of(&self.marker).constants();
-        let mut text = constants.map(|(_, value)| value).join("\n");
-
-        // Leave out the default protections, because their `Debug` text depends on the `testing`
-        // feature.
-        if self.protections != Protections::default() {
-            text += &format!("\n{:?}", self.protections);
-        }
-        hash_of(&text)
     }
 }
 

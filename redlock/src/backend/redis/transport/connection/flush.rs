@@ -87,13 +87,6 @@ impl Flusher {
 }
 
 impl Connection {
-    /// Sends the collected batches now.
-    pub(crate) fn send_collected(&self) {
-        let now = self.env.now();
-        let flush = lock(&self.output).send_collected(now);
-        self.flusher.arrange(flush);
-    }
-
     /// Flushes whenever the reader is asked to.
     pub(super) async fn flush_on_demand(&self) -> ! {
         loop {

@@ -24,6 +24,7 @@ use crate::id::Instant;
 /// After the server has refused `echo.lua`, unknown commands are used as echoes for this long.
 const ECHO_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
+#[derive(Default)]
 pub(super) struct Output {
     /// `None` once the connection is closed.
     pub(super) stream: Option<WriteHalf>,
@@ -44,17 +45,7 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new(stream: WriteHalf) -> Self {
-        let queue = SendQueue::default();
-        Self {
-            stream: Some(stream),
-            queue,
-            prelude: None,
-            echo_script: None,
-            echo_paused_until: Instant::default(),
-            unsent: Vec::new(),
-            written: 0,
-            is_blocked: false,
-        }
+        Self { stream: Some(stream), ..Self::default() }
     }
 
     pub(super) fn set_echo_script(&mut self, hash: Option<Str>) {

@@ -16,7 +16,7 @@ use super::resp::Call;
 use super::{Callback, Flush, Outcome, Request};
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::packed::Packed;
-use crate::backend::redis::codec::reply::ScriptReply;
+use crate::backend::redis::codec::script_reply::ScriptReply;
 use crate::backend::redis::codec::scripts::Script;
 use crate::id::Instant;
 
@@ -44,19 +44,19 @@ pub(super) struct SendQueue {
     collected: VecDeque<Batch>,
     /// The operations of `sent` and then those of `collected`, in order, including those that have
     /// timed out.
-    operations: VecDeque<Waiting>,
+    pub(super) operations: VecDeque<Waiting>,
     /// The number of commands in `sent`, without echoes.
     commands: usize,
     /// The number of single operations in `sent`.
     alone: usize,
     /// Whether the server accepts batches.
-    has_batches: bool,
+    pub(super) has_batches: bool,
     /// The size of the last batch.
     last_size: usize,
     /// When the last batch was sent.
     last_batch: Instant,
     /// The time at which the reader next checks for timeouts.
-    timer_at: Option<Instant>,
+    pub(super) timer_at: Option<Instant>,
     /// Reusable empty buffers for the next single operation, and for the next batch.
     single: Call,
     spare: Batch,
@@ -64,10 +64,10 @@ pub(super) struct SendQueue {
 
 /// The callback and the timeout of an operation.
 pub(super) struct Waiting {
-    since: Instant,
-    give_up_at: Option<Instant>,
+    pub(super) since: Instant,
+    pub(super) give_up_at: Option<Instant>,
     /// `None` after the timeout.
-    callback: Option<Callback>,
+    pub(super) callback: Option<Callback>,
 }
 
 impl Waiting {
@@ -80,24 +80,9 @@ impl Waiting {
             callback.call(outcome);
         }
     }
-
-    /// Takes the callback if the request has timed out, with the time that it waited.
-    fn take_late(&mut self, now: Instant) -> Option<(Callback, Duration)> {
-        let give_up_at = self.give_up_at?;
-        if now < give_up_at {
-            return None;
-        }
-
-        let callback = self.callback.take()?;
-        Some((callback, give_up_at.saturating_since(self.since)))
-    }
 }
 
 impl SendQueue {
-    pub(super) fn allow_batches(&mut self, allow: bool) {
-        self.has_batches = allow;
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.operations.is_empty() && self.commands == 0
     }
@@ -243,28 +228,5 @@ impl SendQueue {
         for waiting in self.operations {
             waiting.end(Outcome::NotSent(why.clone()));
         }
-    }
-
-    /// Takes the callbacks of the operations that have timed out.
-    pub(super) fn take_late(&mut self, now: Instant) -> Vec<(Callback, Duration)> {
-        self.operations.iter_mut().filter_map(|waiting| waiting.take_late(now)).collect()
-    }
-
-    /// Moves the timer to `give_up_at` if that is earlier. Returns whether the timer changed.
-    pub(super) fn advance_timer(&mut self, give_up_at: Option<Instant>) -> bool {
-        let Some(give_up_at) = give_up_at else { return false };
-        if self.timer_at.is_some_and(|timer| timer <= give_up_at) {
-            return false;
-        }
-
-        self.timer_at = Some(give_up_at);
-        true
-    }
-
-    /// Sets the timer to the earliest timeout, and returns that.
-    pub(super) fn reset_timer(&mut self) -> Option<Instant> {
-        let pending = self.operations.iter().filter(|waiting| waiting.callback.is_some());
-        self.timer_at = pending.filter_map(|waiting| waiting.give_up_at).min();
-        self.timer_at
     }
 }

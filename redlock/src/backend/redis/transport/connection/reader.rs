@@ -1,6 +1,5 @@
-//! Reads the replies and runs their callbacks. Also ends the requests that time out.
+//! Reads the replies and runs their callbacks.
 
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,15 +9,15 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{Either, join3, select};
 use tokio::io::AsyncReadExt as _;
 
+use super::errors::{self, End};
 use super::matching::{Arrival, Awaited, Mismatch, Sent};
 use super::queue::Waiting;
 use super::{Connection, Flush, Outcome, resp};
 use crate::backend::connection::dial::ReadHalf;
-use crate::backend::fault::Fault;
-use crate::backend::redis::codec::failure::{
-    cause_of, closed_early, has_reason, is_closed, is_final, not_redis, of_io, refused_command, server_error,
-};
-use crate::backend::redis::codec::reply::{self, ScriptReply};
+use crate::backend::redis::codec::failure::{has_reason, server_error};
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::script_reply::ScriptReply;
+use crate::backend::redis::codec::script_reply::batch::of_batch;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
@@ -33,20 +32,6 @@ pub(crate) struct Reader {
     connection: Arc<Connection>,
     input: ReadHalf,
     has_tls: bool,
-}
-
-/// Why the reader stopped.
-enum End {
-    /// The server has closed the connection.
-    Closed,
-    /// The server has replied NOAUTH after it had accepted a login.
-    LoginExpired,
-    /// A read has failed.
-    Broken(io::Error),
-    /// The input is not valid RESP, for this reason.
-    Malformed(&'static str),
-    /// A reply does not belong to the request that was next in line.
-    Mismatch(Mismatch),
 }
 
 impl Reader {
@@ -65,43 +50,12 @@ impl Reader {
         ));
 
         let end = match select(pin!(self.deliver(on_clock)), duties).await {
-            // Once the server has replied, treat a reset as an ordinary close rather than a sign of
-            // the wrong protocol.
-            Either::Left((Err(End::Broken(error)), _)) if is_closed(&error) && connection.replies() > 0 => {
-                End::Closed
-            }
             Either::Left((Err(end), _)) => end,
             Either::Left((Ok(never), _)) => never,
             Either::Right((never, _)) => never.0,
         };
 
-        connection.close(self.failure_of(end));
-    }
-
-    /// The failure that the pending requests get.
-    fn failure_of(&self, end: End) -> Fault {
-        let held_error = lock(&self.connection.output).queue.sent.first_held().and_then(reply::error);
-        let held_error = held_error.unwrap_or_default();
-
-        match end {
-            // A server at its limit of clients, or in protected mode, sends an error and closes the
-            // connection.
-            End::Closed | End::Broken(_) if is_final(cause_of(&held_error)) => {
-                refused_command("the connection", &held_error)
-            }
-            End::Mismatch(Mismatch { has_seen_id: true }) => Fault::reply_mismatch(),
-            End::Mismatch(_) => Fault::unmatched(not_redis),
-            End::Malformed(why) => not_redis(why),
-            End::Closed if self.connection.replies() == 0 => closed_early("no reply to any request"),
-            // The first reply may be to the `PING` that precedes the handshake.
-            End::Closed if self.connection.replies() == 1 => closed_early("after its first reply"),
-            End::Closed => Fault::not_applied(NodeErrorKind::Unreachable, "the server closed the connection"),
-            End::Broken(error) => of_io(&error, self.has_tls),
-            End::LoginExpired => Fault::not_applied(
-                NodeErrorKind::Unreachable,
-                "the login has expired (NOAUTH); logging in again",
-            ),
-        }
+        connection.close(errors::of_end(&connection, end, self.has_tls));
     }
 
     /// Decodes replies, and passes each one to its caller as soon as it is proven.
@@ -196,7 +150,7 @@ impl Connection {
                 }
             }
             Awaited::Batch(size) => {
-                let batch = reply::of_batch(&frame, size);
+                let batch = of_batch(&frame, size);
                 self.record_clock(batch.clock, sent.at, on_clock);
                 for reply in &batch.each {
                     self.handle(reply);
@@ -217,32 +171,6 @@ impl Connection {
         // clock.
         self.base.store(clock.saturating_sub(1), Ordering::Relaxed);
         on_clock(clock, sent_at);
-    }
-
-    #[inline]
-    fn shows_expired_login(&self, frame: &Resp3Frame) -> bool {
-        let Some(error) = reply::error(frame) else { return false };
-        has_reason(&error, "NOAUTH") && self.is_logged_in.load(Ordering::Acquire)
-    }
-
-    /// Runs the callbacks of operations that time out.
-    async fn expire_operations(&self) -> ! {
-        loop {
-            let timer = lock(&self.output).queue.reset_timer();
-            let Some(at) = timer else {
-                self.timer_needed.notified().await;
-                continue;
-            };
-
-            // A new request may have a shorter timeout.
-            select(self.env.sleep_until(at), pin!(self.timer_needed.notified())).await;
-
-            let now = self.env.now();
-            let late = lock(&self.output).queue.take_late(now);
-            for (callback, waited) in late {
-                callback.call(Outcome::GivenUp(waited));
-            }
-        }
     }
 }
 

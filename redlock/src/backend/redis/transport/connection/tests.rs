@@ -9,7 +9,9 @@ use super::matching::Arrival;
 use super::queue::{Route, SendQueue};
 use super::*;
 use crate::backend::redis::codec::scripts::Script;
+use crate::backend::redis::config::RedisConfig;
 use crate::env::RealEnv;
+use crate::node::NodeErrorKind;
 
 /// A connection to a server that never replies.
 fn silent() -> (Arc<Connection>, TcpListener) {
@@ -208,7 +210,7 @@ fn route_follows_the_load() {
         |queue: &SendQueue, now| [Script::Acquire, Script::Leave].map(|script| queue.route(script, at(now)));
     let batch = || [Route::Batch(Flush::NotNeeded), Route::Batch(Flush::NotNeeded)];
     let (mut queue, mut out) = (SendQueue::default(), Vec::new());
-    queue.allow_batches(true);
+    queue.has_batches = true;
     assert_eq!(routes(&queue, 100), [Route::Alone, Route::Alone]);
     inspect(|request| queue.send_alone(request, 0, waiting(), &mut out));
     assert_eq!(routes(&queue, 100), [Route::Batch(Flush::ByReader), Route::Alone]);
