@@ -72,10 +72,11 @@ const REDIS: &[&[&str]] = &[
     &["config"],
     &["transport"],
     &["session"],
-    &["sentinel"],
     &["RedisNode"],
     &["node"],
-    &["cluster"],
+    // A plain server needs neither, so the layers below only know them as a `Failover`.
+    &["sentinel", "cluster"],
+    &["start"],
 ];
 
 /// The only files of the Redis backend that use a higher layer.
@@ -83,9 +84,6 @@ const REDIS_UPWARD: &[(&str, &str)] = &[
     // A connection stores each callback by value, which saves an allocation for each vote and
     // release.
     ("transport/connection.rs", "node"),
-    // The knowledge of a master's replicas outlives a connection, so it is part of the node's
-    // state.
-    ("session/state.rs", "sentinel"),
 ];
 
 /// The words that files below these paths must not contain.
@@ -100,6 +98,8 @@ const NEVER: &[(&[&str], &[&str])] = &[
     (&["api", "backend", "config", "engine", "node"], &["rand::", "getrandom"]),
     // Elections reach the nodes only through `Locks`, `Lock` and their guards.
     (&["api/election"], &["crate::engine", "crate::protocol", "crate::api::lock", "crate::backend"]),
+    // The file that defines `RedisNode` is outside the folder whose layers are checked.
+    (&["backend/redis.rs"], &["sentinel::"]),
     (&[""], &["#[doc(hidden)]", "#[path", "include!("]),
 ];
 
