@@ -10,12 +10,12 @@
 mod gate;
 mod outage;
 mod submit;
+mod task;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::{Either, select};
 use tokio::sync::Notify;
 
 use crate::env::{Env, MutexGuard, lock};
@@ -26,10 +26,6 @@ use crate::telemetry::{Meters, events};
 use gate::Gate;
 pub(crate) use gate::{Rank, Reservation};
 pub(crate) use submit::{reply_within, submit};
-
-/// The longest time that the background task sleeps. It has to poll, because capacity can become
-/// free without anything waking the task, for example when a reservation expires.
-const TICK: Duration = Duration::from_millis(20);
 
 /// The detail of an error with [`Cause::Skipped`].
 const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
@@ -214,96 +210,6 @@ impl Dispatcher {
         }
         NodeError::not_applied(address, NodeErrorKind::Overloaded, SKIPPED).with_cause(Cause::Skipped)
     }
-
-    /// Releases the mutex, and wakes the background task if it runs.
-    fn wake_task(&self, state: MutexGuard<'_, State>) {
-        let has_task = state.has_task;
-        drop(state);
-        if has_task {
-            self.changed.notify_one();
-        }
-    }
-
-    /// Releases the mutex, and starts or wakes the background task.
-    fn start_task(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
-        if state.has_task {
-            self.wake_task(state);
-            return;
-        }
-
-        state.has_task = true;
-        drop(state);
-        self.env.spawn(Box::pin(Arc::clone(self).run()));
-    }
-
-    /// The background task. It runs after each change and at each deadline, until nothing waits.
-    async fn run(self: Arc<Self>) {
-        let mut timer = None;
-        while let Some(due) = self.advance() {
-            // Most iterations are triggered by a reply, so reuse the timer unless it would fire too
-            // late.
-            let kept = timer.take().filter(|&(at, _)| at <= due);
-            let (at, sleep) = kept.unwrap_or_else(|| (due, self.env.sleep_until(due)));
-
-            if let Either::Right(((), sleep)) = select(sleep, std::pin::pin!(self.changed.notified())).await {
-                timer = Some((at, sleep));
-            }
-
-            // Yield, so that busy callers cannot keep this thread from reading replies.
-            yield_now().await;
-        }
-    }
-
-    /// Sends requests and wakes callers as far as capacity allows. Returns when to run again, or
-    /// `None` if nothing is waiting.
-    fn advance(&self) -> Option<Instant> {
-        let now = self.env.now();
-        for node in 0..self.addresses.len() {
-            self.advance_outbox(node, now);
-        }
-        self.wake_callers(now);
-
-        let mut state = self.state();
-        let expiry = state.flow.next_expiry();
-        state.has_task = expiry.is_some() || !state.gate.is_empty();
-        if !state.has_task {
-            return None;
-        }
-
-        let tick = now.saturating_add(TICK);
-        Some(expiry.map_or(tick, |expiry| expiry.min(tick)))
-    }
-
-    /// Sends the queued requests for which a node has capacity, and fails those that have expired.
-    fn advance_outbox(&self, node: usize, now: Instant) {
-        let mut state = self.state();
-        let departures = state.flow.advance(node, now);
-        if departures.is_empty() {
-            return;
-        }
-
-        // Release the mutex while the jobs run. Setting `sending` keeps new requests from
-        // overtaking them.
-        state.sending.insert(node);
-        drop(state);
-        self.run_jobs(node, departures, now);
-        self.state().sending.remove(node);
-    }
-}
-
-/// Lets the other tasks run, on any executor.
-async fn yield_now() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|context| {
-        if has_yielded {
-            return std::task::Poll::Ready(());
-        }
-
-        has_yielded = true;
-        context.waker().wake_by_ref();
-        std::task::Poll::Pending
-    })
-    .await;
 }
 
 impl fmt::Debug for Dispatcher {

@@ -73,9 +73,10 @@
 //! | A server votes only after an examination that has found no hazard | `assess::assess` | | `only_an_examined_server_without_a_hazard_votes` |
 //! | That examination covers only its own process, because a restart can change any setting | `process::is_checked` | | `checks_cover_only_their_processes` |
 //! | No client starts with an address that leads to other servers than intended | `assess::may_start_without_unfit` | | `client_starts_without_a_minority_that_is_no_worse_than_down` |
+//! | **shared_name** | | | |
+//! | A Redis master or memcached has no vote if its host name also leads to another one when the client first connects | `Others::rival` | | `one_other_server_behind_a_name_is_a_rival` |
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
-//! | A Redis master or memcached has no vote if its host name also leads to another one when the client first connects | `Others::rival` | | `one_other_server_behind_a_name_is_a_rival` |
 //! | A known stray does not win when the other addresses fail | `LastSeen::complete`, `History::complete`, `Overruled::contains` | | `division_lasts_until_all_addresses_agree`, `failed_members_outvote_a_reinstalled_one` |
 //! | **announced** | | | |
 //! | Behind Sentinel, a server has no vote if most sentinels see another process at its address | `ReachedMaster::recognize` | | `only_a_sighting_during_its_uptime_casts_doubt_on_a_master` |
@@ -169,7 +170,7 @@
 //! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/restart_guard/evidence.rs`, `engine/fleet/voting/restart_guard/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
-//! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs`, `engine/revoke/targets.rs` | Replies become a `Snapshot` | | |
+//! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/query/inspect/long_keys.rs`, `engine/revoke.rs`, `engine/revoke/targets.rs` | Replies become a `Snapshot` | | |
 //! | `engine/strays.rs`, `engine/hold/holder.rs` | Only the keys of a stray owner are released, and a stamp is read as it was written | | `stored_form_of_a_stamp_is_stable` |
 //! | `engine/period.rs`, `engine/period/register.rs`, `engine/period/copy.rs`, `engine/period/refill.rs`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
 //! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/examine.rs`, `engine/fleet/voting/rechecks.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
@@ -188,7 +189,7 @@
 //! | `backend/redis/codec/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
 //! | `backend/redis/codec/keys.rs`, `backend/record/main_key.rs`, `backend/redis/node/request.rs`, `backend/redis/codec/operation.rs`, `backend/redis/codec/script_call.rs`, `backend/redis/codec/packed.rs` | A name has one key, and a TTL is never rounded down | | |
 //! | `backend/marker/marker_text.rs`, `backend/redis/session/roster.rs`, `backend/redis/codec/scripts/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
-//! | `backend/redis/session/preflight.rs`, `backend/redis/session/preflight/judge.rs` | The preflight checks find eviction | | |
+//! | `backend/redis/session/preflight.rs`, `backend/redis/session/preflight/judge.rs`, `backend/redis/session/preflight/settings.rs` | An examination reports eviction, a member of a Cluster, and a missing id | | |
 //! | `backend/redis/codec/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` | `scenarios::delayed_request`, `scenarios::late_release`, `scenarios::deleted_and_taken`, `scenarios::shortened`, `scenarios::revoked_too_late` |
 //! | `backend/redis/codec/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` | `scenarios::twice`, `scenarios::wrong_hint` |
 //! | `backend/redis/codec/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` | `scenarios::reader_after_writer`, `scenarios::short_reader`, `scenarios::reader_leaves`, `scenarios::readers_of_other_clock` |
@@ -199,13 +200,14 @@
 //! | `backend/redis/codec/call_id.rs`, `backend/redis/transport/connection/matching.rs`, `backend/redis/codec/scripts/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` | `scenarios::repeated_reply` |
 //! | `backend/redis/transport/connection.rs`, `backend/redis/transport/connection/output.rs`, `backend/redis/transport/connection/queue.rs`, `backend/redis/transport/connection/resp.rs`, `backend/redis/transport/connection/reader.rs` | Operations are sent in order, and each gets its own reply, also in a batch | | |
 //! | `backend/redis/codec/reply.rs`, `backend/redis/codec/script_reply.rs`, `backend/redis/codec/script_reply/decode.rs`, `backend/redis/node/callback.rs` | Only an exact reply is a grant, and it names the marker and the process of its session | | |
+//! | `backend/redis/codec/counter_value.rs`, `backend/redis/codec/readers.rs`, `backend/redis/node/list.rs` | A query shows every reader and every name, and a stamp only with its own owner | | |
 //! | `backend/redis/node/outcome.rs`, `backend/redis/codec/reasons.rs` | A failed request counts as having no effect only if it was never sent, or its reply proves that | | |
 //! | `backend/redis/node/noscript_retry.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
 //! | `backend/redis/codec/scripts/period.lua`, `backend/redis/node/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
 //! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
 //! | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | Only with Sentinel or Cluster: a new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
 //! | `backend/connection/dial/other_addresses.rs`, `backend/redis/node/address_check.rs` | The first connection compares the masters at all addresses of its host name. The tests `connecting::shared_names` show it | | |
-//! | `backend/connection/dial/moves.rs`, `backend/connection/dial/switches.rs`, `backend/redis/node/route_check.rs` | A client leaves a server whose name has moved. With only one node, it uses neither server while a proxy leads new connections past the old one. The tests `connecting::proxies` show that | `moved_name` | `scenarios::name_moves` |
+//! | `backend/connection/dial/moves.rs`, `backend/connection/dial/names/takeover.rs`, `backend/connection/dial/switches.rs`, `backend/connection/silence/ttls.rs`, `backend/redis/node/route_check.rs` | A client leaves a server whose name has moved. With only one node, it uses neither server while a proxy leads new connections past the old one. The tests `connecting::proxies` show that | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/start.rs`, `backend/redis/node/reconnect.rs` | Only with Sentinel or Cluster: a node gets its `Failover`, and runs it | | |
 //! | `backend/redis/sentinel.rs`, `backend/redis/sentinel/replies.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
@@ -262,6 +264,11 @@ pub(crate) mod replacement;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
+#[cfg_attr(
+    not(all(feature = "redis", feature = "etcd", feature = "zookeeper", feature = "file")),
+    allow(dead_code, reason = "no backend needs all of it")
+)]
+pub(crate) mod shared_name;
 pub(crate) mod stamp;
 pub(crate) mod step;
 pub(crate) mod stop;

@@ -13,7 +13,8 @@ use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::{Code, Finding, NodeErrorKind, Severity};
 use crate::protections::Protections;
-use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
+use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
+use crate::protocol::safety::shared_name::StoreIdentity;
 use crate::telemetry::events;
 
 /// The number of connections that an operator's check opens to each address. A load balancer that

@@ -13,7 +13,7 @@ use crate::backend::connection::addresses::compare_all;
 use crate::backend::connection::task::within;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Finding, Severity};
-use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 /// The identity of the cluster that one connection has reached.
 struct Sample {

@@ -17,7 +17,7 @@ use super::keys::TOP;
 use super::leases::{NO_LOCK_BIT, random_id};
 use crate::backend::connection::addresses::Wording;
 use crate::env::Env;
-use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 pub(super) const WORDING: Wording = Wording {
     stores: "etcd clusters",

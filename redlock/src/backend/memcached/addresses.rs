@@ -13,7 +13,7 @@ use crate::backend::connection::addresses::{Wording, compare_all};
 use crate::backend::connection::dial::shared_name;
 use crate::backend::fault::Fault;
 use crate::node::{Finding, NodeErrorKind};
-use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 const WORDING: Wording =
     Wording { stores: "memcached servers", remedy: "use each server's own address, not a load balancer" };

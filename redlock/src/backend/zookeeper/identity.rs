@@ -12,8 +12,8 @@ use super::paths::Tree;
 use super::session::found;
 use crate::backend::connection::addresses::Wording;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::protocol::safety::addresses::StoreIdentity;
 use crate::protocol::safety::addresses::history::StoredId;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 pub(super) const WORDING: Wording = Wording {
     stores: "ZooKeeper ensembles or standalone servers",

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use super::{Dispatcher, TICK};
+use super::Dispatcher;
+use super::task::TICK;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Link;

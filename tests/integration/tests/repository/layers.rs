@@ -123,6 +123,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
                 .replace("crate::protocol::safety::failover::", "")
                 .replace("crate::protocol::safety::marker_change::", "")
                 .replace("crate::protocol::safety::replacement::", "")
+                .replace("crate::protocol::safety::shared_name::", "")
                 .replace("crate::protocol::safety::coarse_clock::", "")
         } else {
             code

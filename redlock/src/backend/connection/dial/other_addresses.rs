@@ -19,7 +19,7 @@ use crate::backend::connection::addresses::Wording;
 use crate::backend::connection::task::sleep;
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::protocol::safety::addresses::Others;
+use crate::protocol::safety::shared_name::Others;
 
 /// The remedy for such a name. Clients that reach different servers do not exclude each other, and
 /// the correction moves some of them to another server.

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use crate::backend::settings::endpoint::Endpoint;
-use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 /// The masters that serve slots, and their healthy replicas.
 #[derive(Debug, Clone, Default)]

@@ -18,7 +18,8 @@ use crate::backend::fault::{Fault, permanent_kind};
 use crate::backend::settings::endpoint::Endpoint;
 use crate::node::{Cause, Diagnosis, Finding, NodeErrorKind};
 use crate::protocol::safety::addresses::last_seen::{LastSeen, Retention};
-use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity as _, group_by_store};
+use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
+use crate::protocol::safety::shared_name::StoreIdentity as _;
 
 const WORDING: Wording = Wording { stores: "Redis Clusters", remedy: "list only members of one Cluster" };
 

@@ -20,7 +20,7 @@ use crate::backend::redis::transport::topology_query::TopologyQueries;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::{Env, lock};
 use crate::protections::Protections;
-use crate::protocol::safety::addresses::StoreIdentity as _;
+use crate::protocol::safety::shared_name::StoreIdentity as _;
 
 pub(super) struct ClusterState {
     pub(super) config: RedisConfig,

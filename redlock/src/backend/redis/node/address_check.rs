@@ -17,7 +17,7 @@ use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::{Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 pub(super) const WORDING: Wording =
     Wording { stores: "Redis servers", remedy: "give each server as a node of its own" };

@@ -15,8 +15,8 @@ use crate::backend::examine::diagnosis;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::node::{Code, Diagnosis, Finding};
-use crate::protocol::safety::addresses::StoreIdentity;
 use crate::protocol::safety::failover::claims::Claim;
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 const ADVICE: &str = "unless a failover is under way, correct its `sentinel monitor` line";
 

@@ -5,7 +5,8 @@
 //! [rule for addresses](crate::protocol::safety::addresses).
 
 use crate::protections::Protections;
-use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity};
+use crate::protocol::safety::addresses::{Agreement, Evidence};
+use crate::protocol::safety::shared_name::StoreIdentity;
 
 /// The master that one sentinel names, and the facts about it.
 #[derive(Debug, Clone)]
