@@ -19,15 +19,15 @@
 //! | [`hold`] | Leases: their rounds, renewal, handoff and release |
 //! | [`fleet`] | The nodes: whether they may vote, their markers and their clocks |
 //! | [`dispatch`] | Flow control: when a request is sent |
-//! | [`settings`], [`deadline`] | Defaults, and a helper for timeouts |
+//! | [`settings`], [`deadline`], [`open_steps`], [`stray_checks`] | Defaults, a helper for timeouts, and records that several layers share |
 //!
-//! There are two exceptions. `hold` uses `ClientState`, because a guard keeps its client running.
-//! `fleet` uses `Renewal`, because a wrong clock or another fleet must end all leases at once.
+//! Calls in the other direction go through narrow traits. A guard keeps its `Client` running, and
+//! the `Driver` ends or renews `AllLeases` after a wrong clock, another fleet or a new server.
 //!
 //! # Ownership
 //! ```text
 //! Locks -> ClientState +--> LocalQueues, Queries   local waiters, shared queries
-//!                ^     +--> Renewal                the schedule of all leases
+//!                ^     +--> OpenLeases, Renewal    all leases, and their schedule
 //!                |     +--> Driver --+--> Node (each store), Dispatcher
 //!                |            ^      +--> RestartGuardState, Checks
 //!                |            |
@@ -57,9 +57,9 @@
 //!    node.
 //! 3. `hold/lease/requests.rs` attaches a callback. `dispatch` passes the request to its node, or
 //!    keeps it in that node's outbox. The caller sleeps.
-//! 4. The callback frees the capacity, and calls `Lease::on_vote`. There `fleet/voting/replies.rs`
-//!    replaces a reply that must not count with an error.
-//! 5. The `LeaseMachine` counts the vote. Once the round is decided, `hold/lease/subscription.rs`
+//! 4. The callback frees the capacity, and calls `hold/lease/replies.rs`. There
+//!    `fleet/voting/replies.rs` replaces a reply that must not count with an error.
+//! 5. The `LeaseMachine` counts the vote. Once the round is decided, `hold/lease/subscribers.rs`
 //!    wakes the caller.
 //! 6. The caller reads the clock again. It gets a `LeaseGuard` if a quorum has granted in time.
 //!    Otherwise the lease is released, and `protocol::Waiter` decides when to try again.
@@ -99,6 +99,7 @@ pub(crate) mod period;
 pub(crate) mod query;
 pub(crate) mod revoke;
 pub(crate) mod settings;
+pub(crate) mod stray_checks;
 pub(crate) mod strays;
 #[cfg(test)]
 #[cfg(feature = "testing")]

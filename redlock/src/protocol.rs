@@ -11,7 +11,10 @@ mod lost;
 mod node_mask;
 mod node_set;
 pub(crate) mod safety;
+mod step_error;
+mod stop_reason;
 mod waiting;
+pub(crate) mod work_record;
 
 pub use invalid::{InvalidDriftFactor, InvalidQuorum};
 pub use lost::LostReason;
@@ -21,8 +24,8 @@ pub(crate) use node_set::Refusal;
 pub(crate) use safety::clocks::{ClockFault, Clocks, Moved, Trust};
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
-pub use safety::step::StepError;
-pub use safety::stop::StopReason;
+pub use step_error::StepError;
+pub use stop_reason::StopReason;
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::caller::{Attempts, CallerKind};
 pub(crate) use waiting::failure::{AcquireVote, RoundFailure, classify_failure};
@@ -31,7 +34,7 @@ pub(crate) use waiting::flow::{
 };
 pub(crate) use waiting::readers::ReaderWindow;
 pub(crate) use waiting::waiter::{Action, FailedRound, NodeTurn, SlotState, Turn, WaitPolicy, Waiter};
-pub(crate) use waiting::{own_slots, spare, yielding};
+pub(crate) use waiting::{own_slots, renewal_pace, spare, yielding};
 
 #[cfg(test)]
 mod properties;

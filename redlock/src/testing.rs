@@ -47,7 +47,7 @@ pub fn mutex_around_user_code() -> Option<&'static std::panic::Location<'static>
 /// Whether the log and the metrics report a hold that was released as a loss, because it could not
 /// be renewed.
 pub fn was_forced_to_end(held: &crate::Held) -> bool {
-    use crate::protocol::safety::stop::Verdict;
+    use crate::protocol::work_record::Verdict;
 
     held.holds.iter().any(|hold| hold.work(|work, _| matches!(work.verdict(), Some(Verdict::Forced(_)))))
 }

@@ -1,346 +1,26 @@
-//! A held lock: the guard that releases it, and a view that can be shared.
+//! The guard of a held lock, which releases it.
+
+mod groups;
+mod held;
 
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, select_all, try_join_all};
+use futures::future::{BoxFuture, try_join_all};
 use smallvec::SmallVec;
 
 use crate::api::cancel::is_cutting_short;
-use crate::api::election::Announcement;
 use crate::api::error::AcquireError;
-use crate::api::lock::conflicts::warn_of_risk_margin;
-use crate::compact::{precompiled, shareable};
+use crate::compact::precompiled;
 use crate::engine::hold::error::{ExtendError, ReleaseError};
-use crate::engine::hold::lease::{Hold, LockState};
-use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::period::{self, PeriodError, Start};
-use crate::engine::query::leftover::keys_gone;
-use crate::id::{FencingToken, Instant, LockName, Ttl};
-use crate::node::LockMode;
-use crate::protocol::LostReason;
-use crate::protocol::safety::lease::{Event, Length, Outcome};
-use crate::protocol::safety::stop::{Cutoff, Report};
-use crate::telemetry::{LockEvent, events};
-
-/// A view of a held lock that is cheap to clone. It does not renew or release the lock, which is
-/// the job of the [`LockGuard`].
-///
-/// Every kind of holder has one: guards, permits and a leader's [`Term`](crate::Term) dereference
-/// to it, and [`run`](crate::Lock::run) passes it to the work. Wrap each side effect in a
-/// [`step`](Held::step) or a [`long_step`](Held::long_step), and await
-/// [`stop_requested`](Held::stop_requested) if the work needs to clean up.
-#[derive(Clone)]
-pub struct Held {
-    /// Usually a single hold. While [groups change](crate::LockGroups::changing), a lock may have
-    /// one in each of two groups, and is held only as long as both last.
-    pub(crate) holds: SmallVec<Hold, 1>,
-    /// The start of the lock's period in each group. `None` or empty if the lock has no period.
-    starts: Option<Arc<[Start]>>,
-    /// The text that a leader stores with its lock. `None` for other holders.
-    pub(super) announcement: Option<Arc<Announcement>>,
-}
-
-impl Held {
-    /// The minimum of `value_of` over all holds. There is always at least one hold.
-    fn min_of<T: Ord>(&self, value_of: impl Fn(&Hold) -> T) -> T {
-        let first = value_of(&self.holds[0]);
-        self.holds[1..].iter().map(value_of).fold(first, T::min)
-    }
-
-    /// Creates a future for each hold, and returns the output of the first one that completes.
-    pub(super) async fn first_of<'a, F: Future + Unpin>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
-        select_all(self.holds.iter().map(of)).await.0
-    }
-
-    /// The lock's name.
-    pub fn name(&self) -> &LockName {
-        &self.holds[0].lease.name
-    }
-
-    /// Whether the lock is held as a [reader](crate::Lock::shared).
-    pub fn is_shared(&self) -> bool {
-        self.holds[0].lease.mode == LockMode::Shared
-    }
-
-    /// How long the nodes keep the lock without renewal.
-    pub fn ttl(&self) -> Ttl {
-        self.min_of(|hold| hold.ttl)
-    }
-
-    /// A number that is strictly greater for every later holder of this name. Send it with every
-    /// read and write of the protected resource, as [`FencingToken`] explains. `None` if fencing is
-    /// disabled. The tokens of [readers](crate::Lock::shared) are ordered only against those of
-    /// writers.
-    pub fn fencing_token(&self) -> Option<FencingToken> {
-        self.holds[0].token
-    }
-
-    /// When the lock was acquired, on a local clock that includes suspend time.
-    pub fn acquired_at(&self) -> Instant {
-        self.holds[self.holds.len() - 1].acquired_at
-    }
-
-    /// The time until which the holder may act. Each renewal moves this time forward. It is read
-    /// from a local clock that includes suspend time, and has no meaning on another machine. It
-    /// moves back only if the clocks of a quorum of nodes jump forward.
-    ///
-    /// After a loss or a release it no longer changes, so check [`Held::is_valid`] too. In a forked
-    /// child it is in the past.
-    pub fn valid_until(&self) -> Instant {
-        self.min_of(Hold::valid_until)
-    }
-
-    /// How much of the validity is left. Zero if the lock is lost or released. To start work only
-    /// if enough is left, use [`step`](Held::step).
-    pub fn remaining(&self) -> Duration {
-        if self.is_valid() { self.valid_until().saturating_since(self.now()) } else { Duration::ZERO }
-    }
-
-    /// Whether the holder may act now. The lock may end during the work that follows, so protect a
-    /// side effect with [`step`](Held::step) instead.
-    ///
-    /// The result is exact: it comes from the clock, not from a background task. But it can be
-    /// outdated as soon as it is returned, because the process may be paused. If side effects must
-    /// never overlap, pass the [fencing token](Held::fencing_token) to the protected resource with
-    /// every read and write.
-    pub fn is_valid(&self) -> bool {
-        matches!(self.state(), LockState::Held | LockState::Suspect { .. })
-    }
-
-    /// The current state: held, suspect, lost or released.
-    pub fn state(&self) -> LockState {
-        self.holds.iter().map(Hold::state).fold(LockState::Held, LockState::and)
-    }
-
-    /// Completes with the next state that differs from `state`. Never completes if `state` is the
-    /// final one.
-    ///
-    /// Cancel safe and level-triggered: if the state already differs, it completes immediately.
-    pub async fn state_changed_from(&self, state: LockState) -> LockState {
-        loop {
-            let states: SmallVec<LockState, 2> = self.holds.iter().map(Hold::state).collect();
-            let combined = states.iter().copied().fold(LockState::Held, LockState::and);
-            if combined != state {
-                return combined;
-            }
-
-            // Wait for any hold to change, and then check again, because the combined state may
-            // still be the same.
-            let changes = self.holds.iter().zip(states).map(|(hold, state)| hold.changed_from(state));
-            select_all(changes).await;
-        }
-    }
-
-    /// Completes when the lock is no longer held: with the reason if it was lost, with `None` if
-    /// its guard released it. That is too late for work that is running, so do such work in
-    /// [steps](Held::step).
-    ///
-    /// It completes no later than [`Held::valid_until`], and earlier if a renewal or
-    /// [`Held::extend`] learns from a majority of nodes that the lock is gone. Its timer runs on a
-    /// thread of the library and counts suspend time. The task that awaits it must still be
-    /// scheduled.
-    ///
-    /// While the whole process is paused (`SIGSTOP`, a paused virtual machine), nothing in it can
-    /// react. When it resumes, [`Held::is_valid`] is immediately false, and this future completes
-    /// when it is polled. However, the holder may still act on a check that it made before the
-    /// pause. Only the protected resource can reject such an action, by checking the
-    /// [fencing token](Held::fencing_token).
-    ///
-    /// Cancel safe and level-triggered: after a loss it completes immediately.
-    pub async fn lost(&self) -> Option<LostReason> {
-        self.first_of(Hold::lost).await
-    }
-
-    /// The error of the latest renewal if it failed, with the reply of each node. It explains
-    /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by showing a rejected
-    /// password.
-    pub fn renewal_error(&self) -> Option<ExtendError> {
-        self.holds.iter().find_map(Hold::renewal_error)
-    }
-
-    /// Completes when less than `margin` of the validity is left, because renewals are failing, or
-    /// when the lock is lost or released. [`stop_requested`](Held::stop_requested) does the same
-    /// with the lock's own margin, and also covers the other reasons to stop.
-    ///
-    /// After this call, [`run`](crate::Lock::run) expects a clean-up. It cancels the work when a
-    /// quarter of `margin` is left, or a quarter of the stop margin if that is less.
-    ///
-    /// Use at most half of the TTL. If the margin is so long that even a healthy lock reaches it,
-    /// the warning "settings conflict" is logged.
-    ///
-    /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
-    pub async fn at_risk(&self, margin: Duration) {
-        warn_of_risk_margin(self, margin);
-        self.report(Report::CleanUp(margin));
-        self.first_of(|hold| hold.at_risk(margin)).await;
-        self.report(Report::ToldOfRisk);
-    }
-
-    /// If the lock is lost or its guard is gone, but its keys still keep others out, returns the
-    /// time by which they should have expired. Returns `None` while the lock is held, and once its
-    /// keys have been released or have expired. If an abandoned [step](crate::Step) delays the
-    /// release, this is the time of that release.
-    ///
-    /// The time is an estimate that includes the [takeover delay](crate::Lock::takeover_delay) and
-    /// the store's rounding. The keys may expire earlier, and a restart or an election in etcd
-    /// prolongs them. Never use it to decide whether you may act.
-    pub fn kept_until(&self) -> Option<Instant> {
-        self.holds.iter().filter_map(Hold::kept_until).max()
-    }
-
-    /// Completes when the keys that [`kept_until`](Held::kept_until) reports no longer keep others
-    /// out, or immediately if it reports none. It polls the nodes once the validity has ended, so
-    /// it can complete well before that estimate. Cancel safe.
-    pub async fn keys_gone(&self) {
-        for hold in &self.holds {
-            Box::pin(keys_gone(hold)).await;
-        }
-    }
-
-    /// Whether the lock is still being renewed. Renewal stops at the renewal limit, or after a
-    /// stall.
-    pub(crate) fn is_renewed(&self) -> bool {
-        self.holds.iter().all(|hold| hold.lease.inspect(|machine, now| machine.may_renew(now)))
-    }
-
-    pub(crate) fn now(&self) -> Instant {
-        self.holds[0].lease.now()
-    }
-
-    /// Waits for a loss in one group, and ends the leases in the other once no work token is left.
-    /// They would otherwise be renewed for as long as the lost guard exists.
-    async fn spread_loss(self) {
-        let Some(reason) = self.lost().await else { return };
-
-        // The other group can still keep rivals away from work that cannot be cancelled.
-        self.work_ended().await;
-
-        for hold in self.holds.iter().filter(|hold| hold.state().held().is_ok()) {
-            hold.lease.handle(Event::Lose(reason));
-        }
-    }
-
-    /// How long the keys stay on the nodes after the validity ends, if the clocks run at the same
-    /// rate. This does not include any takeover delay.
-    pub(crate) fn drift_allowance(&self) -> Duration {
-        self.min_of(|hold| hold.lease.driver.drift.allowance(hold.ttl))
-    }
-
-    /// Extends the lock now, with one round to the nodes, and returns the new end of its validity.
-    /// Renewal happens automatically; call this before work that needs most of the TTL. It also
-    /// works after [`renew_at_most`](crate::Lock::renew_at_most) or a shutdown has stopped the
-    /// automatic renewals.
-    ///
-    /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for
-    /// this holder.
-    ///
-    /// # Errors
-    /// * [`ExtendError::Failed`] leaves everything unchanged, including [`Held::valid_until`].
-    /// * [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held,
-    ///   or that its leader has stalled. An extension never brings it back.
-    pub async fn extend(&self) -> Result<Instant, ExtendError> {
-        let ends = join_all(self.holds.iter().map(|hold| hold.extend(Length::FullTtl))).await;
-
-        // The lock is valid only while all of its holds are.
-        let mut earliest = Instant::NEVER;
-        for end in ends {
-            earliest = earliest.min(end?);
-        }
-
-        Ok(earliest)
-    }
-
-    /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held,
-    /// with one round to the nodes. An empty text removes it. Waiters are not woken. The lock is
-    /// extended only if less than half of its TTL is left, as by [`extend`](Held::extend).
-    ///
-    /// A request that is delayed on its way to a node can bring back an earlier text there, until
-    /// the next renewal. For a leader, this changes the text of
-    /// [`Election::description`](crate::Election::description), and keeps the proclaimed value.
-    ///
-    /// Cancel safe, as [`extend`](Held::extend). If the future is dropped, some nodes may show the
-    /// new text; all of them do after the next renewal.
-    ///
-    /// # Errors
-    /// As [`extend`](Held::extend). After [`ExtendError::Failed`] the next renewal tries again.
-    pub async fn describe(&self, text: impl Into<Arc<str>>) -> Result<(), ExtendError> {
-        let text = text.into();
-        match &self.announcement {
-            Some(announcement) => announcement.describe(self, &text).await,
-            None => self.store_description(text).await,
-        }
-    }
-
-    /// Stores this text with the lock on the nodes.
-    pub(super) async fn store_description(&self, text: Arc<str>) -> Result<(), ExtendError> {
-        let results = join_all(self.holds.iter().map(|hold| hold.describe(Arc::clone(&text)))).await;
-        results.into_iter().collect()
-    }
-
-    /// Ends the period that this holder started with [`once_per`](crate::Lock::once_per), so that a
-    /// failed job is due again. Call it after the work has stopped but before releasing the lock,
-    /// or else the next caller may skip the job. It does nothing for a lock without a period. If
-    /// several locks were acquired together, each guard gives back only its own period.
-    ///
-    /// It never ends the period of a later holder, however late the request arrives, so it is safe
-    /// to call after the lock was lost, and can be repeated. It usually takes one round to the
-    /// nodes.
-    ///
-    /// With [`retry_failed`](crate::Lock::retry_failed), it only undoes an earlier
-    /// [`mark_succeeded`](Held::mark_succeeded), which cannot be repeated after that.
-    ///
-    /// Cancel safe: if the future is dropped, the period may or may not have ended.
-    ///
-    /// # Errors
-    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The period may or may not have ended.
-    /// Call this again, or [`reset_period`](crate::Lock::reset_period) after the release.
-    pub async fn give_back_period(&self) -> Result<(), PeriodError> {
-        period::give_back(self.starts.as_deref().unwrap_or_default()).await
-    }
-
-    /// Records that a job with [`retry_failed`](crate::Lock::retry_failed) has succeeded, so that
-    /// others skip it for the rest of its period. Call it before releasing the lock, or else the
-    /// next caller may run the job again. It does nothing without that option. If several locks
-    /// were acquired together, each guard marks only its own job.
-    ///
-    /// It is safe to call after the lock was lost, and can be repeated. If a later holder has
-    /// recorded or reset a period by then, that one counts, and this call still succeeds.
-    ///
-    /// It usually takes one round to the nodes. In an outage or a planned Sentinel failover, it
-    /// keeps trying for half of the [remaining](Held::remaining) validity.
-    ///
-    /// Cancel safe: if the future is dropped, the success may or may not be recorded.
-    ///
-    /// # Errors
-    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The job may run again, unless you
-    /// repeat this call in time.
-    pub async fn mark_succeeded(&self) -> Result<(), PeriodError> {
-        // Leave the caller time to handle the error before the lock is lost.
-        self.record_success(self.remaining() / 2).await
-    }
-
-    pub(super) fn has_given_period_back(&self) -> bool {
-        period::is_given_back(self.starts.as_deref().unwrap_or_default())
-    }
-
-    /// As [`mark_succeeded`](Held::mark_succeeded). Repeats a failed write for up to `patience`.
-    pub(super) async fn record_success(&self, patience: Duration) -> Result<(), PeriodError> {
-        period::mark_succeeded(self.starts.as_deref().unwrap_or_default(), patience).await
-    }
-}
-
-impl fmt::Debug for Held {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Held")
-            .field("name", self.name())
-            .field("state", &self.state())
-            .field("remaining", &self.remaining())
-            .finish_non_exhaustive()
-    }
-}
+use crate::engine::hold::lease::HoldHandle;
+use crate::engine::hold::lease_guard::{LeaseGuard, Ownership};
+use crate::engine::period::Start;
+use crate::id::FencingToken;
+use crate::protocol::safety::lease::{Event, Outcome};
+use crate::protocol::safety::stop::Cutoff;
+pub use held::Held;
 
 /// A lock that is held. It is renewed until the guard is dropped, which releases it.
 ///
@@ -382,59 +62,8 @@ pub struct LockGuard {
     leases: SmallVec<Ownership, 1>,
 }
 
-/// Whether the guard still owns the lease of one hold.
-enum Ownership {
-    /// The guard has yet to release the lease, or the release is not confirmed.
-    Owned(Box<LeaseGuard>),
-    /// The lease was released, handed over, or left to its work tokens.
-    Released,
-    /// The release found that the lock had already been lost.
-    NotHeld,
-}
-
-impl Ownership {
-    /// Hands the lease over to its work tokens or to the next waiter, if possible.
-    fn hand_off(&mut self, hold: &Hold) {
-        let previous = std::mem::replace(self, Self::Released);
-
-        *self = match previous {
-            Self::Owned(lease) => match lease.hand_off(hold) {
-                // Work tokens take over a lease even if it is lost, so check for a loss here.
-                Ok(()) if matches!(hold.state(), LockState::Lost(_)) => Self::NotHeld,
-                Ok(()) => Self::Released,
-                Err(kept) => Self::Owned(kept),
-            },
-            ended => ended,
-        };
-    }
-
-    /// Hands the lease over if possible, and otherwise releases it on the nodes. Once the result is
-    /// final, further calls return the same result.
-    async fn release(&mut self, hold: &Hold) -> Result<(), ReleaseError> {
-        self.hand_off(hold);
-
-        let result = match self {
-            Self::Owned(lease) => lease.release().await,
-            Self::Released => Ok(()),
-            Self::NotHeld => {
-                let reason = if let LockState::Lost(reason) = hold.state() { Some(reason) } else { None };
-                Err(ReleaseError::NotHeld { name: hold.lease.name.clone(), reason })
-            }
-        };
-
-        match result {
-            Ok(()) => *self = Self::Released,
-            Err(ReleaseError::NotHeld { .. }) => *self = Self::NotHeld,
-            // Keep the lease, so that the caller can try again.
-            Err(ReleaseError::Unconfirmed { .. }) => {}
-        }
-
-        result
-    }
-}
-
 impl LockGuard {
-    pub(crate) fn new(lease: Box<LeaseGuard>, hold: Hold) -> Self {
+    pub(crate) fn new(lease: Box<LeaseGuard>, hold: HoldHandle) -> Self {
         Self {
             held: Held { holds: SmallVec::inline([hold]), starts: None, announcement: None },
             leases: SmallVec::inline([Ownership::Owned(lease)]),
@@ -468,8 +97,8 @@ impl LockGuard {
     /// each grant does not count. Fails if one of the locks is no longer held.
     pub(crate) fn restart_times(guards: &[Self]) -> BoxFuture<'_, Result<(), ExtendError>> {
         Box::pin(async move {
-            let holds: Vec<&Hold> = guards.iter().flat_map(Self::holds).collect();
-            try_join_all(holds.iter().copied().map(Hold::restart_times)).await?;
+            let holds: Vec<&HoldHandle> = guards.iter().flat_map(Self::holds).collect();
+            try_join_all(holds.iter().copied().map(HoldHandle::restart_times)).await?;
 
             // Check all locks again, because one may have been lost while another was being
             // extended.
@@ -478,22 +107,13 @@ impl LockGuard {
     }
 
     /// The hold in each group of nodes.
-    pub(crate) fn holds(&self) -> impl Iterator<Item = &Hold> {
+    pub(crate) fn holds(&self) -> impl Iterator<Item = &HoldHandle> {
         self.held.holds.iter()
     }
 
     /// Records the start of the lock's period in each group. Call it before the guard is shared.
     pub(crate) fn set_starts(&mut self, starts: Arc<[Start]>) {
         self.held.starts = Some(starts);
-    }
-
-    /// Combines two guards that hold the same name in two groups of nodes.
-    pub(crate) fn and(mut self, mut second: Self) -> Self {
-        self.held.holds.extend(second.holds().cloned());
-        self.leases.append(&mut second.leases);
-
-        self.held.holds[0].lease.env().spawn(Box::pin(self.held().spread_loss()));
-        self
     }
 
     /// Raises the fencing token to at least `token`, and returns once a quorum stores it. Call it
@@ -522,10 +142,8 @@ impl LockGuard {
 
         // Log only a loss that was known before the release. The release itself logs a loss that it
         // discovers, and a missing confirmation.
-        if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = result
-            && lease.may_log(LockEvent::NotHeld)
-        {
-            events::lock_not_held(&lease.name, reason);
+        if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = result {
+            lease.log().not_held(reason);
         }
     }
 
@@ -594,14 +212,10 @@ impl LockGuard {
         precompiled(async move {
             // Most locks have a single lease, so avoid the allocation that a join needs.
             if let [lease] = &mut self.leases[..] {
-                return lease.release(&self.held.holds[0]).await;
+                return lease.release(&self.held.holds[0], None).await;
             }
 
-            self.share_outage();
-            let releases =
-                self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
-            let results = shareable(Box::pin(join_all(releases))).await;
-            combine_releases(results)
+            self.release_in_groups().await
         })
     }
 
@@ -647,22 +261,6 @@ impl LockGuard {
         self.record_ending(Event::CutShort);
     }
 
-    /// Applies an outage in one group of nodes to the other group too. Each lease knows only its
-    /// own renewals, and the next holder may need only one of the groups.
-    fn share_outage(&self) {
-        if self.leases.len() < 2 {
-            return;
-        }
-
-        let left_of_margin = self.holds().filter_map(Hold::left_of_margin).min();
-        if let Some(left) = left_of_margin {
-            self.record_ending(Event::AbandonStep(left));
-        }
-        if self.renewal_error().is_some() || (left_of_margin.is_some() && self.is_renewed()) {
-            self.mark_cut_short();
-        }
-    }
-
     /// Completes when the work must be cancelled. The caller must then drop it without polling it
     /// again.
     pub(crate) fn cutoff(&self) -> BoxFuture<'_, Cutoff> {
@@ -672,7 +270,7 @@ impl LockGuard {
 
         Box::pin(async move {
             // Only one group has decided, but the work is cut short for both.
-            let cutoff = self.first_of(Hold::cutoff).await;
+            let cutoff = self.first_of(HoldHandle::cutoff).await;
             self.mark_cut_short();
             cutoff
         })
@@ -684,30 +282,13 @@ impl LockGuard {
     }
 
     fn record_ending(&self, event: Event) {
-        for ownership in &self.leases {
-            // A lease that was handed over belongs to its next holder, and after a fork it belongs
-            // to the parent.
-            if let Ownership::Owned(guard) = ownership
-                && !guard.lease().is_forked()
-            {
-                guard.lease().handle(event);
+        for (ownership, hold) in self.leases.iter().zip(&self.held.holds) {
+            // A lease that was handed over belongs to its next holder.
+            if matches!(ownership, Ownership::Owned(_)) {
+                hold.handle(event);
             }
         }
     }
-}
-
-/// Combines the results of releasing a lock in several groups. `NotHeld` takes precedence over
-/// `Unconfirmed`.
-fn combine_releases(results: Vec<Result<(), ReleaseError>>) -> Result<(), ReleaseError> {
-    let mut combined = Ok(());
-    for result in results {
-        if let Err(ReleaseError::NotHeld { .. }) = result {
-            return result;
-        }
-        combined = combined.and(result);
-    }
-
-    combined
 }
 
 impl Deref for LockGuard {
@@ -723,11 +304,12 @@ impl Drop for LockGuard {
         if is_cutting_short() {
             self.mark_cut_short();
         }
-        self.share_outage();
 
-        // A lease that is not handed over is released in the background when it is dropped.
-        for (mut lease, hold) in self.leases.drain(..).zip(&self.held.holds) {
-            lease.hand_off(hold);
+        let groups = self.standing_of_groups();
+        for (ownership, hold) in self.leases.drain(..).zip(&self.held.holds) {
+            if let Ownership::Owned(lease) = ownership {
+                lease.end(hold, groups);
+            }
         }
     }
 }

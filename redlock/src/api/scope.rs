@@ -6,13 +6,13 @@ use std::future::poll_fn;
 use std::pin::Pin;
 
 use crate::api::guard::Held;
-use crate::engine::hold::lease::Hold;
+use crate::engine::hold::lease::HoldHandle;
 use crate::id::Instant;
 use crate::protocol::safety::stop::WorkState;
 
 thread_local! {
     /// The holds whose work this thread is polling, outermost first.
-    static POLLED: RefCell<Vec<Hold>> = const { RefCell::new(Vec::new()) };
+    static POLLED: RefCell<Vec<HoldHandle>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Keeps the holds of one `run` in [`POLLED`] while it exists.
@@ -38,7 +38,7 @@ impl Drop for Entered {
 }
 
 /// Returns the default while the thread is being destroyed.
-fn with_polled<T: Default>(access: impl FnOnce(&mut Vec<Hold>) -> T) -> T {
+fn with_polled<T: Default>(access: impl FnOnce(&mut Vec<HoldHandle>) -> T) -> T {
     POLLED.try_with(|polled| access(&mut polled.borrow_mut())).unwrap_or_default()
 }
 
@@ -60,8 +60,8 @@ pub(super) fn is_inside(held: &Held) -> bool {
 
 /// The holds of the other `run`s, which could cancel the caller. A forked child has left those of
 /// its parent behind.
-pub(super) fn around(held: &Held) -> Vec<Hold> {
-    let is_own = |hold: &Hold| held.holds.iter().any(|own| own.is_same(hold));
+pub(super) fn around(held: &Held) -> Vec<HoldHandle> {
+    let is_own = |hold: &HoldHandle| held.holds.iter().any(|own| own.is_same(hold));
     with_polled(|polled| {
         polled.iter().filter(|hold| !is_own(hold) && !hold.lease.is_forked()).cloned().collect()
     })

@@ -6,15 +6,14 @@ use std::time::Duration;
 use crate::api::guard::Held;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, LeaseMachine};
-pub(crate) use crate::protocol::safety::stop::{
-    Cutoff, Grace, Heartbeats, Report, StepDown, Verdict, WorkState,
-};
+pub(crate) use crate::protocol::safety::stop::{Cutoff, Grace, Heartbeats, StepDown, WorkEvent, WorkState};
+pub(crate) use crate::protocol::work_record::Verdict;
 
 impl Held {
-    /// Records a fact about the work in each hold.
-    pub(crate) fn report(&self, report: Report) {
+    /// Passes an event of the work to each hold.
+    pub(crate) fn report(&self, event: WorkEvent) {
         for hold in &self.holds {
-            hold.report(report);
+            hold.report(event);
         }
     }
 

@@ -5,9 +5,10 @@ use std::panic::Location;
 use std::sync::Arc;
 
 use crate::api::guard::Held;
-use crate::engine::hold::lease::Hold;
+use crate::engine::hold::lease::HoldHandle;
 use crate::engine::hold::work::{Origin, Work};
 use crate::id::{Instant, LockName};
+use crate::protocol::safety::lease::GuardEnd;
 
 /// Keeps a lock for work in another thread or task that cannot be a step: a job without a known
 /// duration, or a clean-up after a request to stop. Created by [`Held::working`]. For other work,
@@ -91,7 +92,7 @@ impl Held {
 
     /// As [`working`](Held::working), for a caller at this location.
     pub(super) fn working_at(&self, taken_at: &'static Location<'static>) -> Option<Working> {
-        let work: Vec<_> = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
+        let work: Vec<_> = self.holds.iter().map(HoldHandle::begin_work).collect::<Option<_>>()?;
 
         // Only the first hold records the origin, so a lock in two groups of nodes logs one
         // warning.
@@ -119,7 +120,11 @@ impl Held {
     /// Records that the guard has ended, and returns whether a work token still exists. If none
     /// does, new tokens are refused from now on.
     pub(crate) fn end_guard(&self) -> bool {
-        self.holds[0].end_guard().is_some()
+        let hold = &self.holds[0];
+        let Some(_work) = hold.close_tokens() else { return false };
+
+        hold.end_guard(GuardEnd { has_tokens: true, ..GuardEnd::default() });
+        true
     }
 }
 

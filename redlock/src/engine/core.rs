@@ -6,15 +6,18 @@ use std::sync::{Arc, OnceLock};
 
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
-use crate::engine::hold::holder::HolderInfo;
+use crate::engine::hold::description::OwnDescription;
+use crate::engine::hold::lease_guard::{Client, LeaseGuard};
 use crate::engine::hold::local_queue::LocalQueues;
-use crate::engine::hold::open_leases::OpenLeases;
+use crate::engine::hold::lock_key::LockKey;
+use crate::engine::hold::open_leases::{OpenLease, OpenLeases};
 use crate::engine::hold::open_tickets::OpenTickets;
-use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
+use crate::engine::hold::wait_queue::Enqueued;
 use crate::engine::period::Refills;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
+use crate::engine::strays;
 use crate::env::Watchdog;
 use crate::telemetry::log;
 pub(crate) use shutdown::Access;
@@ -30,7 +33,6 @@ pub(crate) struct ClientState {
     /// The queues of this client's waiters. They have their own `Arc`, so that background releases
     /// do not keep the whole `ClientState` alive.
     pub(crate) local_queues: Arc<LocalQueues>,
-    pub(super) recent_names: RecentNames,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
@@ -47,7 +49,8 @@ impl ClientState {
     /// Starts the background work: renewal, and the monitoring of the nodes.
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
-        driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
+        let open_leases = OpenLeases::new(&driver, &renewal);
+        driver.attach(Arc::<OpenLeases>::downgrade(&open_leases), strays::start_check);
 
         // The inspection at the start may have admitted a node already.
         let refills = Refills::default();
@@ -59,21 +62,22 @@ impl ClientState {
             NodeMonitor::start(&driver, move |driver| refills.start_due(driver));
         }
 
-        let host_and_pid = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
+        let host_and_pid =
+            settings.describe_holder.then(|| OwnDescription::of_process(settings.holder_pid()));
         if let Some(rounds) = settings.max_rounds {
             driver.dispatcher.limit_calls(rounds);
         }
 
+        let has_wait_queue = settings.wait_queue && driver.has_queue();
         Arc::new(Self {
-            has_wait_queue: settings.wait_queue && driver.has_queue(),
+            has_wait_queue,
+            local_queues: Arc::new(LocalQueues::new(has_wait_queue, settings.acquire_interval)),
             queries: Queries::new(&driver, settings.node_timeout(settings.ttl)),
             driver,
             settings,
             host_and_pid,
             renewal,
-            local_queues: Arc::default(),
-            recent_names: RecentNames::default(),
-            open_leases: OpenLeases::new(),
+            open_leases,
             open_tickets: OpenTickets::new(),
             step_tickets: OpenTickets::new(),
             refills,
@@ -82,10 +86,31 @@ impl ClientState {
         })
     }
 
+    /// Starts to renew a lease that the nodes have granted, and returns its owner.
+    pub(super) fn adopt(
+        self: &Arc<Self>,
+        open: OpenLease,
+        key: &LockKey,
+        enqueued: Option<Enqueued>,
+    ) -> Box<LeaseGuard> {
+        self.renewal.add(&open.lease);
+
+        let waiters = Arc::clone(&self.local_queues);
+        let guard = LeaseGuard::new(Arc::<Self>::clone(self), waiters, open, key.clone(), enqueued);
+        self.local_queues.held(&guard);
+        guard
+    }
+
     /// The watchdog that runs the timers of overrun hooks. It starts on first use, so clients
     /// without such hooks do not pay for its thread.
     pub(crate) fn watchdog(&self) -> &Watchdog {
         self.watchdog.get_or_init(|| Watchdog::start(&self.driver.env))
+    }
+}
+
+impl Client for ClientState {
+    fn is_closed(&self) -> bool {
+        Self::is_closed(self)
     }
 }
 

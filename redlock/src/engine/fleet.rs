@@ -22,6 +22,6 @@ pub(crate) mod round_log;
 pub(crate) mod start;
 pub(crate) mod voting;
 
-pub(crate) use driver::{Driver, IndexedReply, LongDelay, vote_of};
+pub(crate) use driver::{AllLeases, Driver, IndexedReply, LongDelay, vote_of};
 pub(crate) use voting::checked_processes::{CheckState, Probed};
 pub(crate) use voting::replies::{QueryValidator, RejectedReply, ReplyStatus, count_validated};

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode};
-use crate::engine::hold::local_queue::LockKey;
+use crate::engine::hold::lock_key::LockKey;
 use crate::engine::period::{self, Period, PeriodError};
 use crate::id::LockName;
 use crate::node::NodeError;

@@ -4,16 +4,13 @@
 
 mod search;
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::sync::watch;
 
 use crate::engine::fleet::Driver;
 use crate::engine::query::inspect::{ListError, LongKeys, inspect_all_nodes};
-use crate::env::lock;
-use crate::id::{Instant, LockName};
+use crate::engine::stray_checks::Announced;
+use crate::id::LockName;
 use crate::node::{LockMode, ReleaseRequest};
 use crate::protocol::safety::long_keys::time_without_spare;
 use crate::protocol::safety::query::{Content, Snapshot};
@@ -21,88 +18,19 @@ use crate::protocol::safety::strays::{StrayRules, Suspect, Suspects};
 use crate::telemetry::events;
 pub(crate) use search::find;
 
-/// The shortest time between two checks of one name.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// One snapshot shows the end of the round, and two more confirm the stray.
 const MAX_SNAPSHOTS: usize = 3;
-/// When a client has checked this many names, it forgets the older half.
-const MAX_NAMES: usize = 1_024;
 /// The time in which a round that is under way reaches all nodes.
 const ROUND_TIME: Duration = Duration::from_secs(1);
 
-/// What one client knows about stray keys.
-#[derive(Debug, Default)]
-pub(crate) struct Strays {
-    names: Mutex<HashMap<LockName, Checked>>,
-    /// Each check in the background holds a receiver.
-    running: watch::Sender<()>,
-    /// Each release of this client that has missed a long key holds a clone.
-    own: Arc<()>,
-}
+/// Checks a name in the background, unless that has just happened.
+pub(crate) fn start_check(driver: &Arc<Driver>, name: &LockName, announced: Announced) {
+    let Some(check) = Check::begin(driver, name) else { return };
 
-#[derive(Debug, Default)]
-struct Checked {
-    suspects: Suspects,
-    /// `NEVER` during a check.
-    next_check: Instant,
-}
-
-/// A check that a shutdown already waits for.
-pub(crate) struct Announced {
-    running: watch::Receiver<()>,
-    max_ttl: Duration,
-}
-
-impl Strays {
-    /// This wakes nobody, so it may run under a mutex.
-    #[cold]
-    pub(crate) fn announce(&self, max_ttl: Duration) -> Announced {
-        Announced { running: self.running.subscribe(), max_ttl }
-    }
-
-    /// Completes when no check is running.
-    pub(crate) async fn checked(&self) {
-        self.running.closed().await;
-    }
-
-    /// Counts a long key that this client has failed to release, until the result is dropped.
-    pub(crate) fn note_own(&self) -> Arc<()> {
-        Arc::clone(&self.own)
-    }
-
-    pub(crate) fn own(&self) -> usize {
-        Arc::strong_count(&self.own) - 1
-    }
-
-    /// Returns the suspects of this name, unless it has just been checked.
-    fn begin_check(&self, name: &LockName, now: Instant) -> Option<Suspects> {
-        let mut names = lock(&self.names);
-        if names.len() >= MAX_NAMES {
-            let mut times: Vec<_> = names.values().map(|checked| checked.next_check).collect();
-            let (_, &mut median, _) = times.select_nth_unstable(MAX_NAMES / 2);
-            names.retain(|_, checked| checked.next_check > median);
-        }
-
-        let checked = names.entry(name.clone()).or_default();
-        if now < checked.next_check {
-            return None;
-        }
-
-        checked.next_check = Instant::NEVER;
-        Some(std::mem::take(&mut checked.suspects))
-    }
-}
-
-impl Announced {
-    #[cold]
-    pub(crate) fn start(self, driver: &Arc<Driver>, name: &LockName) {
-        let Some(check) = Check::begin(driver, name) else { return };
-
-        driver.spawn_service(async move {
-            check.run(self.max_ttl).await;
-            drop(self.running);
-        });
-    }
+    driver.spawn_service(async move {
+        check.run(announced.max_ttl).await;
+        drop(announced);
+    });
 }
 
 /// The check of one name. It keeps its findings for the next one, even if it is cancelled.
@@ -143,9 +71,7 @@ impl Check {
 
 impl Drop for Check {
     fn drop(&mut self) {
-        let next_check = self.driver.env.now().saturating_add(CHECK_INTERVAL);
-        let checked = Checked { suspects: std::mem::take(&mut self.suspects), next_check };
-        lock(&self.driver.strays.names).insert(self.name.clone(), checked);
+        self.driver.strays.end_check(&self.name, std::mem::take(&mut self.suspects), self.driver.env.now());
     }
 }
 

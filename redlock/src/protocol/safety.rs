@@ -38,6 +38,8 @@
 //! | A reader's lease is never handed off | `Terms::handoffs` | | `within::sharing` |
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
 //! | **ending** | | | |
+//! | A guard that ends leaves its lease to its work tokens, to a delay or to a local waiter, in that order. Only otherwise is it released at once | `LeaseMachine::end_guard` | | `tokens_outrank_a_delay_and_a_delay_outranks_a_waiter` |
+//! | In two groups of nodes, the stop margin and an outage of either apply to both leases | `LeaseMachine::share_outage` | | `stop_margin_of_one_group_delays_the_release_in_the_other`, `outage_of_one_group_keeps_the_takeover_delay_in_the_other` |
 //! | A loss never releases a delivered lease. Its holder does, unless its work was cut short with a takeover delay or may still take effect | `ending::may_release` | `takeover_delay`, `revoke_keeps_out` | `only_finished_work_releases_its_keys`, `scenarios::leader_killed`, `scenarios::revoked_while_working` |
 //! | With a takeover delay, work that ends while its latest renewal has failed counts as cut short | `ending::may_release` | | `work_that_ends_in_an_outage_counts_as_cut_short` |
 //! | The keys stay for the minimum hold time | `ending::may_release` | `at_least` | `scenarios::job_runs_twice` |
@@ -49,10 +51,10 @@
 //! | The validity of a long step stays within `maxExpiration` | `LeaseMachine::round_times` | `long_step_validity` | `scenarios::amnesia_in_long_step` |
 //! | **stop** | | | |
 //! | Work outside of a step is cancelled a margin before the validity ends | `WorkState::out_of_time_at` | `cancel_at_margin` | `scenarios::write_in_flight` |
-//! | An admitted step defers the cancellation, and the grace | `WorkState::steps_defer_until` | `step_finishes` | `scenarios::deploy_during_step` |
+//! | An admitted step defers the cancellation, and the grace | `OwnSteps::defer_until` | `step_finishes` | `scenarios::deploy_during_step` |
 //! | A step also defers the cancellation by each `run` around it, and none starts once that is due | `InnerSteps::defer_until`, `LeaseMachine::begin_inner_step` | `inner_step` | `scenarios::deploy_during_inner_step` |
 //! | In the second half of a shutdown, a step starts only if its stated time fits | `Draining::refuses_from` | `step_fits` | `scenarios::step_at_the_end_of_a_shutdown` |
-//! | A hold that ends within the stop margin keeps its keys for the remaining validity | `LeaseMachine::end_work` | `margin_delay` | `scenarios::release_within_margin` |
+//! | A hold that ends within the stop margin keeps its keys for the remaining validity | `LeaseMachine::end_within_margin` | `margin_delay` | `scenarios::release_within_margin` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
@@ -156,22 +158,23 @@
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/builder/unguardable.rs` | While the restart guard is on, no client starts with a built-in node that lacks it | | |
 //! | `api/lock/request.rs` | No TTL or hold time exceeds `maxExpiration`, so no validity does. Every quarantine depends on that | | |
-//! | `api/lock/deliver.rs`, `api/lock/merge.rs` | A guard is delivered only after its times are restarted and its period is recorded. Two requests for one lock get the stronger protection | | |
-//! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
-//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs`, `engine/hold/pending_release.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
+//! | `api/guard.rs`, `api/guard/held.rs`, `api/guard/groups.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
+//! | `engine/hold/lease.rs`, `engine/hold/lease/acquire.rs`, `engine/hold/lease/extend.rs`, `engine/hold/lease/release.rs`, `engine/hold/lease/requests.rs`, `engine/hold/lease/replies.rs`, `engine/hold/lease/subscription.rs` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
+//! | `engine/hold/lease/handle.rs`, `engine/hold/lease/handle/steps.rs`, `engine/hold/lease/handle/work.rs`, `engine/hold/lease/state.rs` | A holder reads and changes only its own hold, and wakes when the machine says so | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/open_leases.rs`, `engine/hold/schedule.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
 //! | `api/cancel.rs`, `api/repeat.rs`, `api/election/runner.rs`, `api/lock/schedule/role.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
-//! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
+//! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs`, `engine/hold/lease/handle/tokens.rs` | No hold is released or handed off while one of its work tokens lives | | |
+//! | `api/lock/deliver.rs`, `api/lock/merge.rs` | A guard is delivered only after its times are restarted and its period is recorded. Two requests for one lock get the stronger protection | | |
 //! | `api/step.rs`, `api/stop.rs`, `api/scope.rs` | A step takes its work token before the checks, and records that it is abandoned before it drops the token. Each `run` around it knows of it | | |
 //! | `engine/core/shutdown.rs`, `engine/open_steps.rs`, `api/lock/in_step.rs` | During a shutdown, only a running step takes further locks | `step_acquires` | `scenarios::transfer_during_deploy` |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
-//! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
+//! | `engine/hold/lease_guard.rs`, `engine/hold/lock_key.rs` | A lease has one owner, goes where the machine decides, and begins a hold only for a caller of its own lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
 //! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/restart_guard/evidence.rs`, `engine/fleet/voting/restart_guard/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
 //! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/query/inspect/long_keys.rs`, `engine/revoke.rs`, `engine/revoke/targets.rs` | Replies become a `Snapshot` | | |
-//! | `engine/strays.rs`, `engine/hold/holder.rs` | Only the keys of a stray owner are released, and a stamp is read as it was written | | `stored_form_of_a_stamp_is_stable` |
+//! | `engine/strays.rs`, `engine/stray_checks.rs`, `engine/hold/description.rs` | Only the keys of a stray owner are released, and a stamp is read as it was written | | `stored_form_of_a_stamp_is_stable` |
 //! | `engine/period.rs`, `engine/period/register.rs`, `engine/period/copy.rs`, `engine/period/refill.rs`, `api/lock/period.rs` | A failed start is taken back. A readmission and a change of the node set copy all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
 //! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/examine.rs`, `engine/fleet/voting/rechecks.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election/win.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |

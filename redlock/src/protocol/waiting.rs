@@ -75,7 +75,7 @@
 //! |---|---|---|
 //! | **gaps and wait limits** | | |
 //! | Without a queue, a process hears of its own release first and would always win | `yielding::pause` | `process_without_time_for_any_gap_starves_nobody` |
-//! | With a queue, waiting for the confirmation of a release wastes a round trip | `LeaseGuard::release` | `tasks_that_meet_once_leave_no_gap` |
+//! | With a queue, waiting for the confirmation of a release wastes a round trip | `turns::turn_after_yield` | `tasks_that_meet_once_leave_no_gap` |
 //! | Permits need pauses more often than a lock does | `yielding::is_due` | `brief_holders_of_permits_keep_their_handoffs` |
 //! | Busy tasks starve libraries that do not queue | `BusyLock::gap_end` | `foreign_poller_is_served_beside_a_busy_client` |
 //! | Without a queue, a loop starves other processes | `Streak::next_hold` | `worker_loop_lets_a_rival_in` |
@@ -86,8 +86,8 @@
 //! | Tight limits would leave no gap at all | `Gap::earliest_end` | `process_without_time_for_any_gap_starves_nobody` |
 //! | A poller would sleep through its limit | `yielding::last_poll` | `slow_poller_asks_once_more_before_its_limit`, `reader_of_a_full_name_asks_once_more_before_its_limit` |
 //! | **the wait queue** | | |
-//! | A process loses its rank when its first caller gives up | `Acquisition::arrival` | `task_keeps_its_rank_when_an_earlier_one_cancels` |
-//! | Leaving the queue costs a holder another request | `Acquisition::take_place_for_holder`, `QueueEntries::take_for_release` | `a_release_also_leaves_the_queue` |
+//! | A process loses its rank when its first caller gives up | `CallerTicket::arrival` | `task_keeps_its_rank_when_an_earlier_one_cancels` |
+//! | Leaving the queue costs a holder another request | `CallerTicket::take_for_holder`, `QueueEntries::take_for_release` | `a_release_also_leaves_the_queue` |
 //! | A failed request to leave the queue blocks others until the entry expires | `QueueEntries::on_leave_reply` | `waiter_repeats_a_leave_that_has_failed` |
 //! | Needlessly leaving the queue of a hung node delays a shutdown | `State::may_have_entered` | `free_lock_sends_no_leave_to_a_hung_node` |
 //! | A waiter that reaches only a minority of nodes blocks their queues | `Waiter::record_failure` | `the_round_after_an_outage_carries_no_ticket` |
@@ -164,6 +164,7 @@ pub(super) mod failure;
 pub(super) mod flow;
 pub(crate) mod own_slots;
 pub(super) mod readers;
+pub(crate) mod renewal_pace;
 pub(crate) mod spare;
 pub(super) mod waiter;
 pub(crate) mod yielding;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::session::Request;
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
-use crate::protocol::safety::lease::{self, LeaseMachine, Length, Outcome, Terms};
+use crate::protocol::safety::lease::{self, Disposal, GuardEnd, LeaseMachine, Length, Outcome, Terms};
 use crate::protocol::safety::session::{Conclusion, KeyEffect, RoundId, VoteEvent};
 use crate::protocol::safety::validation::Validated;
 use crate::protocol::{DriftFactor, LostReason, Quorum, Vote};
@@ -70,7 +70,8 @@ impl Lease {
             ttl,
             max_validity: ttl,
             max_ttl: ttl,
-            stop_margin: ttl.get() / 4,
+            // Without a margin, a lease is handed off at any age, which covers more cases.
+            stop_margin: Duration::ZERO,
             node_timeout,
             takeover_delay: Duration::ZERO,
             surplus: Duration::ZERO,
@@ -123,7 +124,11 @@ impl Lease {
             Event::Conclude => lease::Event::Conclude { round: self.last_round(), may_acquire: true },
             Event::Cancel => lease::Event::Cancel(self.last_round()),
             Event::Deliver => lease::Event::Deliver,
-            Event::Offer => lease::Event::Offer { hold: self.hold() },
+            Event::Offer => lease::Event::EndGuard(GuardEnd {
+                hold: self.hold(),
+                has_waiter: true,
+                ..GuardEnd::default()
+            }),
             Event::Begin => lease::Event::Begin(Terms { is_shared: false, ..self.terms }),
             Event::Drop => lease::Event::Drop,
             Event::Shutdown => lease::Event::Shutdown,
@@ -131,8 +136,12 @@ impl Lease {
         };
 
         let actions = self.machine.handle(event, now);
-        let is_accepted =
-            matches!(actions.outcome, Outcome::Done | Outcome::Concluded(Some(Conclusion::Held { .. })));
+        let is_accepted = matches!(
+            actions.outcome,
+            Outcome::Done
+                | Outcome::Disposed(Disposal::Offer)
+                | Outcome::Concluded(Some(Conclusion::Held { .. }))
+        );
         (is_accepted, actions.requests.into_iter().map(Request::of).collect())
     }
 

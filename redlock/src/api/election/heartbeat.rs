@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::api::supervision::{Heartbeats, Report, WorkState};
+use crate::api::supervision::{Heartbeats, WorkEvent, WorkState};
 use crate::{Held, Instant};
 
 /// The work counts as recovered from earlier stalls once a term has lasted this many heartbeat
@@ -31,7 +31,7 @@ impl Heartbeat {
     /// The start of the term counts as the first heartbeat.
     pub(super) fn start(timeout: Duration, held: &Held, previous: Option<&Self>) -> Arc<Self> {
         let started = held.now();
-        held.report(Report::ExpectHeartbeats(timeout));
+        held.report(WorkEvent::ExpectHeartbeats(timeout));
 
         let earlier = previous.map_or([None; 2], |previous| [previous.stalled_at(), previous.earlier[0]]);
         Arc::new(Self { timeout, held: held.clone(), users: watch::Sender::new(()), started, earlier })
@@ -101,10 +101,10 @@ pub(super) async fn stalls_during(
     held: &Held,
 ) -> bool {
     if let Some(limit) = limit {
-        held.report(Report::ExpectHeartbeats(limit));
+        held.report(WorkEvent::ExpectHeartbeats(limit));
     }
 
     step.await;
-    held.report(Report::EndHeartbeats);
+    held.report(WorkEvent::EndHeartbeats);
     held.work(WorkState::has_stalled)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::announcement::Announcement;
 use super::candidate::Candidate;
 use super::heartbeat::InUse;
-use crate::api::supervision::Report;
+use crate::api::supervision::WorkEvent;
 use crate::{FencingToken, Held};
 
 /// A view of one leadership, from the election win to its end. It is cheap to clone, and
@@ -67,7 +67,7 @@ impl Term {
     /// firing when the work hangs. A late heartbeat does not save the term, but lets the candidate
     /// campaign again.
     pub fn heartbeat(&self) {
-        self.held.report(Report::Heartbeat);
+        self.held.report(WorkEvent::Heartbeat);
     }
 }
 

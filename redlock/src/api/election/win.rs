@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use super::record::Record;
 use super::{Announcement, CampaignError, Election, Leadership, Term, heartbeat};
-use crate::api::supervision::{Report, StepDown};
+use crate::api::supervision::{StepDown, WorkEvent};
 use crate::telemetry::{CampaignFailure, events};
 use crate::{AcquireError, FencingToken, Held, LockGuard};
 
@@ -119,9 +119,9 @@ impl Election {
         held.announcement = Some(Arc::clone(&announcement));
 
         // A shutdown reaches the hold only from now on, so check for an earlier one afterwards.
-        held.report(Report::Leads);
+        held.report(WorkEvent::Leads);
         if self.is_shut_down() {
-            held.report(Report::StepDown(StepDown::ShutDown));
+            held.report(WorkEvent::StepDown(StepDown::ShutDown));
         }
 
         Term { held, epoch, candidate: self.candidate.clone(), announcement, in_use: None }

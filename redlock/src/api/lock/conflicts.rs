@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::Lock;
 use crate::api::guard::Held;
 use crate::engine::core::ClientState;
-use crate::engine::hold::renewal::renewal_pause;
 use crate::id::Ttl;
 use crate::protocol::DriftFactor;
+use crate::protocol::renewal_pace::renewal_pause;
 use crate::protocol::safety::failover;
 use crate::telemetry::{Conflict, LongMargin, Purpose};
 

@@ -13,7 +13,7 @@ use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::Usage;
 use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time, readiness_of};
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::local_queue::LockKind;
+use crate::engine::hold::lock_key::LockKind;
 use crate::engine::period::{NoQuorum, PeriodFailure};
 use crate::engine::query::SlotView;
 use crate::engine::query::inspect::Holding;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Lock;
 use crate::api::error::AcquireError;
-use crate::engine::hold::local_queue::LockKind;
+use crate::engine::hold::lock_key::LockKind;
 use crate::id::LockName;
 
 /// Merges locks that have the same name and come from the same `Locks`.

@@ -94,7 +94,7 @@ impl Acquisition<'_> {
     /// Replaces the shared ticket with one based on this caller's arrival time. A later caller may
     /// have drawn the existing ticket, which would put this caller too far back in the queue.
     fn restore_shared_rank(&mut self) {
-        self.leave_wait_queue();
+        self.ticket.leave_with_shared(&self.place);
         self.ticket_for_round(self.client.driver.hint());
     }
 }

@@ -1,7 +1,7 @@
 //! The validated input of an acquisition.
 
 use crate::engine::hold::lease::HoldOptions;
-use crate::engine::hold::local_queue::{LockKey, LockKind};
+use crate::engine::hold::lock_key::{LockKey, LockKind};
 use crate::id::{Instant, LockName};
 use crate::protocol::{Attempts, Budget, CallerKind};
 use crate::telemetry::Purpose;

@@ -68,7 +68,7 @@ impl ClientState {
         self.announce_closing();
 
         // The leases come first, because they show which tickets belong to holders.
-        earlier_leases.drain(drain, &self.renewal);
+        earlier_leases.drain(drain);
         self.open_tickets.shut_down();
         self.local_queues.shut_down();
     }
@@ -77,7 +77,7 @@ impl ClientState {
         self.close();
         self.announce_closing();
 
-        self.open_leases.close(&self.renewal);
+        self.open_leases.close();
         self.step_tickets.shut_down();
         self.local_queues.shut_down();
     }

@@ -3,6 +3,9 @@
 //!
 //! A name has a queue for each kind of caller, because `try_acquire` must not wait behind a waiter,
 //! and a writer must not be handed a shared lease. The queues differ only in their [`Rule`].
+//!
+//! A queue only orders and delays. A lease on offer has one owner, its `LeaseGuard`, and that
+//! refuses a caller of another lock.
 
 mod handoff;
 mod order;
@@ -10,17 +13,21 @@ mod readers;
 mod retries;
 mod shedding;
 mod tries;
+mod turns;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use slab::Slab;
 use smallvec::SmallVec;
 
 use crate::engine::hold::lease::Lease;
+use crate::engine::hold::lock_key::LockKind;
+use crate::engine::hold::recent_names::RecentNames;
 use crate::env::{MutexGuard, lock};
 use crate::id::LockName;
 use crate::node::{LockMode, ReaderEntry};
@@ -28,29 +35,10 @@ use crate::protocol::ReaderWindow;
 use handoff::Handoff;
 pub(crate) use handoff::{Contention, HeadView};
 use order::Order;
-pub(crate) use readers::ReaderSlot;
 use retries::SharedTicket;
 use shedding::Shedding;
 use tries::Tries;
 pub(crate) use tries::Try;
-
-/// Identifies a lock. A lease is handed off only to a waiter with the same key.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct LockKey {
-    pub(crate) name: LockName,
-    pub(crate) kind: LockKind,
-}
-
-/// The kind of lock that a caller requests.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum LockKind {
-    /// One holder at a time.
-    Exclusive,
-    /// Many readers at a time, and no writer.
-    Shared,
-    /// One of `permits` slots.
-    Semaphore { permits: u32 },
-}
 
 /// The callers that share a local queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +119,14 @@ impl LocalQueue {
 
 /// The waiters and the holders of this process.
 #[derive(Debug, Default)]
-pub(crate) struct LocalQueues(Mutex<State>);
+pub(crate) struct LocalQueues {
+    state: Mutex<State>,
+    pub(crate) recent_names: RecentNames,
+    /// Whether waiters use the wait queue of the nodes.
+    has_wait_queue: bool,
+    /// How often other processes poll for a lock.
+    poll_interval: Duration,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -166,46 +161,51 @@ impl State {
         index
     }
 
-    /// Removes a queue, and also the entry in `by_name` if the name has no other queue. Drop the
-    /// result after the mutex is released.
-    fn remove(&mut self, index: usize) -> LocalQueue {
-        let queue = self.queues.remove(index);
-
+    /// Removes the index of a queue, and also its name if that has no other queue.
+    fn forget_name(&mut self, name: &LockName, index: usize) {
         // Remove the name, and put it back if it has other queues. Most names have only one, so
         // this usually saves a lookup.
-        let entry = self.by_name.remove_entry(&queue.name);
-        if let Some((name, mut indices)) = entry
+        if let Some((name, mut indices)) = self.by_name.remove_entry(name)
             && indices.len() > 1
         {
             indices.retain(|(_, other)| *other != index);
             self.by_name.insert(name, indices);
         }
-        queue
     }
 }
 
 /// Changes a queue, releases the mutex, and wakes the callers that may go on.
 fn change<T>(mut state: MutexGuard<'_, State>, index: usize, apply: impl FnOnce(&mut LocalQueue) -> T) -> T {
-    let queue = &mut state.queues[index];
-    let result = apply(queue);
-
-    // Update the active callers, because one may have left or the rule's limit may have changed.
-    queue.order.resize(queue.rule.width());
-    let woken = std::mem::take(&mut queue.order.woken);
-    let removed = if queue.users == 0 { Some(state.remove(index)) } else { None };
-    drop(state);
-
-    woken.into_iter().for_each(Waker::wake);
-
-    // Dropping the queue releases any unclaimed leases. That locks the mutex again, so it must
-    // happen last.
-    drop(removed);
+    let result = apply(&mut state.queues[index]);
+    finish_change(state, index);
     result
 }
 
+fn finish_change(mut state: MutexGuard<'_, State>, index: usize) {
+    // Update the active callers, because one may have left or the rule's limit may have changed.
+    let queue = &mut state.queues[index];
+    queue.order.resize(queue.rule.width());
+    let woken = std::mem::take(&mut queue.order.woken);
+
+    // Dropping the queue releases any unclaimed leases. That locks the mutex again, so it must
+    // happen last.
+    let removed;
+    if queue.users == 0 {
+        removed = state.queues.remove(index);
+        state.forget_name(&removed.name, index);
+    }
+    drop(state);
+
+    woken.into_iter().for_each(Waker::wake);
+}
+
 impl LocalQueues {
+    pub(crate) fn new(has_wait_queue: bool, poll_interval: Duration) -> Self {
+        Self { has_wait_queue, poll_interval, ..Self::default() }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.0)
+        lock(&self.state)
     }
 
     /// Adds a caller at the end of a queue. Also returns whether it is active at once.

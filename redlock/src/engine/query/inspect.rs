@@ -16,7 +16,7 @@ mod tests;
 use std::sync::Arc;
 
 use crate::engine::fleet::{RejectedReply, ReplyStatus};
-use crate::engine::hold::holder::stamp_of;
+use crate::engine::hold::description::stamp_of;
 use crate::id::LockName;
 use crate::node::{Inspection, MemoryStatus, NodeError, OwnerId};
 use crate::protocol::Quorum;

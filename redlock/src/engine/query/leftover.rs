@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use super::inspect::{LockView, inspect};
-use crate::engine::hold::lease::Hold;
+use crate::engine::hold::lease::HoldHandle;
 use crate::node::OwnerId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Completes when the nodes show that the keys are gone, or else at [`Hold::kept_until`]. That
-/// estimate alone can be a TTL late, because it assumes that failed renewals have taken effect.
-pub(crate) async fn keys_gone(hold: &Hold) {
+/// Completes when the nodes show that the keys are gone, or else at [`HoldHandle::kept_until`].
+/// That estimate alone can be a TTL late, because it assumes that failed renewals have taken
+/// effect.
+pub(crate) async fn keys_gone(hold: &HoldHandle) {
     tokio::select! {
         biased;
         () = hold.expiry_passed() => {}
@@ -18,7 +19,7 @@ pub(crate) async fn keys_gone(hold: &Hold) {
     }
 }
 
-async fn poll_until_gone(hold: &Hold) {
+async fn poll_until_gone(hold: &HoldHandle) {
     let lease = &hold.lease;
 
     // The keys outlast the validity, so there is no need to ask before it ends.

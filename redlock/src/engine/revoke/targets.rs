@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{Failure, MAX_STALLS, Revoker};
-use crate::engine::hold::holder::{Holder, HolderInfo};
+use crate::engine::hold::description::OwnDescription;
+use crate::engine::hold::holder::Holder;
 use crate::engine::query::inspect::{Holding, LockView};
 use crate::id::Instant;
 use crate::node::{Description, Effect, LockMode, NodeError, OwnerId};
@@ -139,7 +140,7 @@ impl Revoker<'_> {
 
         let text = holding.original_holder().map(Holder::as_former);
         let env = &*self.client.driver.env;
-        HolderInfo::new(self.client.host_and_pid.clone(), text).now(env).stamped(stamp, env)
+        OwnDescription::new(self.client.host_and_pid.clone(), text).now(env).stamped(stamp, env)
     }
 }
 

@@ -33,8 +33,7 @@ fn grant_is_void_if_all_leases_were_given_up_during_its_round() {
 
 #[test]
 fn grant_is_lost_if_all_leases_were_given_up_before_it_had_a_guard() {
-    use crate::engine::hold::lease_guard::LeaseGuard;
-    use crate::engine::hold::local_queue::{LockKey, LockKind};
+    use crate::engine::hold::lock_key::{LockKey, LockKind};
 
     let fleet = Fleet::new(3);
     let guard = fleet.acquire();
@@ -43,7 +42,7 @@ fn grant_is_lost_if_all_leases_were_given_up_before_it_had_a_guard() {
     restart_guard.void_acquisitions(&mut restart_guard.state(), LostReason::OtherFleet);
 
     let key = LockKey { name: name(), kind: LockKind::Exclusive };
-    let late = LeaseGuard::new(fleet.locks.client.clone(), open, &key, None);
+    let late = fleet.locks.client.adopt(open, &key, None);
     assert_eq!(late.lease().state(), LockState::Lost(LostReason::OtherFleet));
 }
 

@@ -186,6 +186,7 @@ impl LockSession {
     }
 
     /// Records a reply in the node's account, and in its round if that is still open.
+    #[inline]
     pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
         let VoteEvent { round, node, vote, counter, key_effect, .. } = reply;
         let vote = vote.map_or(Vote::Unknown, Validated::into_inner);
@@ -223,6 +224,7 @@ impl LockSession {
 
     /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to
     /// raise a fencing counter. A round counts each server once.
+    #[inline]
     pub(crate) fn validate_vote(
         &mut self,
         round: RoundId,

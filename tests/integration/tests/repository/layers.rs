@@ -42,7 +42,7 @@ const STORES: &[&str] = &["etcd", "file", "memcached", "memory", "redis", "zooke
 
 /// The layers of the engine, from the bottom. A module may use only lower layers.
 const ENGINE: &[&[&str]] = &[
-    &["deadline", "open_steps", "settings"],
+    &["deadline", "open_steps", "settings", "stray_checks"],
     &["dispatch"],
     &["fleet"],
     &["hold"],
@@ -51,18 +51,6 @@ const ENGINE: &[&[&str]] = &[
     &["strays"],
     &["core"],
     &["acquire", "node_set", "revoke"],
-];
-
-/// The only files of the engine that use a higher layer.
-const ENGINE_UPWARD: &[(&str, &str)] = &[
-    // A wrong clock or another fleet ends all leases at once, and a new server has them renewed.
-    ("fleet/driver.rs", "hold"),
-    // A vote of any lease can start the search for a stray key.
-    ("fleet/driver.rs", "strays"),
-    // A lease registers with its client before the first request, so that a shutdown finds it.
-    ("hold/lease/acquire.rs", "core"),
-    // A guard keeps its client running after the last `Locks` is dropped.
-    ("hold/lease_guard.rs", "core"),
 ];
 
 /// The layers of the Redis backend, from the bottom. `RedisNode` is defined in `redis.rs`, and
@@ -150,7 +138,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
 
 #[test]
 fn engine_modules_use_only_lower_layers() {
-    assert_layers("engine/", ENGINE, ENGINE_UPWARD);
+    assert_layers("engine/", ENGINE, &[]);
 }
 
 #[test]

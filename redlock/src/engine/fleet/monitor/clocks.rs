@@ -48,8 +48,8 @@ impl NodeMonitor<'_> {
             // Void pending acquisitions first, so that none of them succeeds with a whole validity
             // just after we have shortened the existing leases.
             self.restart_guard.void_acquisitions(&mut self.restart_guard.state(), LostReason::ClockMoved);
-            if let Some(renewal) = self.driver.renewal() {
-                renewal.shorten_all(lost_time, now);
+            if let Some(leases) = self.driver.leases() {
+                leases.shorten_all(lost_time, now);
             }
         }
 

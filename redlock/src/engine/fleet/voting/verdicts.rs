@@ -93,17 +93,17 @@ impl Driver {
 
     /// Ends every lease of this client as lost.
     pub(crate) fn lose_leases(&self, reason: LostReason) {
-        if let Some(renewal) = self.renewal() {
-            renewal.lose_all(reason);
+        if let Some(leases) = self.leases() {
+            leases.lose_all(reason);
         }
     }
 
     /// Renews all leases now, because a server lacks their keys. This is urgent, because `init`
     /// could end that server's quarantine at any time.
     pub(crate) fn restore_leases(&self) {
-        let Some(renewal) = self.renewal() else { return };
+        let Some(leases) = self.leases() else { return };
         if self.protections.prompt_restore() {
-            renewal.hasten(self.env.now());
+            leases.hasten(self.env.now());
         }
     }
 

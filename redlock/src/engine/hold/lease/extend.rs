@@ -1,23 +1,23 @@
 //! Sends one round of extensions, and reports its result.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::Lease;
-use super::requests::VoteRequest;
+use super::descriptions::Sending;
+use super::replies::VoteRequest;
+use super::requests::Route;
 use super::state::LockState;
-use super::subscription::{Subscriber, Subscription, Topic};
-use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes};
+use super::subscribers::Topic;
+use super::subscription::Subscription;
+use super::{Lease, Renewals};
+use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::hold::error::{ExtendError, renewal_end};
-use crate::engine::hold::renewal::retry_pause;
 use crate::id::Instant;
 use crate::node::{Description, ExtendRequest, NodeRequest, Raise};
 use crate::protocol::safety::lease::{Event, Extension, LeaseMachine, Length};
 use crate::protocol::safety::session::Conclusion;
 use crate::protocol::{Envelope, LostReason, RequestKind};
-use crate::telemetry::{LockEvent, events};
 
 impl Lease {
     /// Extends the lease, and returns the end of its validity.
@@ -104,8 +104,12 @@ impl Lease {
         let (extension, description, sending) = {
             let mut inner = self.inner();
             let extension = inner.machine.extend(length, &incarnations, driver.drift, started);
-            inner.subscribers.push(Subscriber::new(Topic::Extend(extension.round)));
-            (extension, inner.info.stamped(extension.stamp, self.env()), self.begin_sending(&mut inner))
+            inner.subscribers.subscribe(Topic::Extend(extension.round));
+            (
+                extension,
+                inner.info.stamped(extension.stamp, self.env()),
+                Sending::begin(self, &mut inner.unsent),
+            )
         };
 
         let round = extension.round;
@@ -116,12 +120,13 @@ impl Lease {
         let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {
             Conclusion::Held { valid_until, .. } => {
-                if let Some(cover) = extension.covers {
-                    self.handle(Event::Covered(cover));
-                }
-
                 let took = self.now().saturating_since(started);
-                self.record_success(kind == RequestKind::Renewal && took > self.node_timeout);
+                let was_slow = kind == RequestKind::Renewal && took > self.node_timeout;
+                let has_warned = self.handle_with(Event::Renewed(extension.covers), |inner, _| {
+                    inner.renewals.on_success(was_slow)
+                });
+
+                Renewals::announce_success(self, has_warned);
                 Ok(valid_until)
             }
             Conclusion::Lost(reason) => {
@@ -171,32 +176,15 @@ impl Lease {
             let creates_until = request.restore.then_some(deadline);
             let vote = VoteRequest { round, creates_until, is_extension: true };
 
+            let route = Route { node, envelope, deadline: Some(deadline) };
             self.request(
-                node,
-                envelope,
+                route,
                 started,
-                Some(deadline),
-                move |callback| NodeRequest::Extend(request, callback),
+                || request,
+                NodeRequest::Extend,
                 move |lease, reply| lease.on_vote(node, vote, reply),
             );
         }
-    }
-
-    /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be
-    /// slow, for example under load from other clients. It stays so while they are, or every other
-    /// round would be wasted. Some stores need several round trips for one request, so one retry
-    /// pause is added for each round trip.
-    pub(super) fn renewal_timeout(&self) -> Duration {
-        let inner = self.inner();
-        if inner.failed_renewal.is_none() && !inner.was_slow {
-            return self.node_timeout;
-        }
-        let pause = retry_pause(inner.machine.ttl().get());
-        drop(inner);
-
-        let max_round_trips =
-            self.driver.nodes().iter().map(|node| node.abilities().round_trips).max().unwrap_or(1);
-        self.node_timeout.saturating_add(pause.saturating_mul(max_round_trips))
     }
 
     /// Waits up to one node timeout for new servers to be checked, so that their votes can count.
@@ -207,39 +195,14 @@ impl Lease {
         self.driver.await_new_servers(round, deadline).await && self.state().held().is_ok()
     }
 
-    /// Clears an earlier failure, and wakes the tasks that watch the validity.
-    fn record_success(self: &Arc<Self>, was_slow: bool) {
-        let has_warned = self.handle_with(Event::Renewed, |inner, _| {
-            inner.failed_renewal = None;
-            inner.was_slow = was_slow;
-            std::mem::take(&mut inner.has_warned)
-        });
-
-        if has_warned {
-            events::lock_healthy(&self.name);
-        }
-        self.changed.notify_waiters();
-    }
-
-    /// Marks the lease as suspect. Only the first of consecutive failures is logged and announced,
-    /// and only while the lease is held.
+    /// Marks the lease as suspect.
     fn record_failure(self: &Arc<Self>, nodes: &[NodeReport]) {
-        let has_ended = self.state().held().is_err();
+        let is_held = self.state().held().is_ok();
+        let is_first = self.handle_with(Event::RenewalFailed, |inner, _| inner.renewals.on_failure(nodes));
 
-        let (was_suspect, valid_until) = self.handle_with(Event::RenewalFailed, |inner, _| {
-            let earlier_failure = inner.failed_renewal.replace(nodes.to_vec());
-            (earlier_failure.is_some(), inner.machine.session().valid_until())
-        });
-        let remaining = valid_until.saturating_since(self.now());
-
-        if was_suspect || has_ended {
-            return;
+        // Announce only the first of consecutive failures.
+        if is_first && is_held {
+            Renewals::announce_failure(self, nodes);
         }
-
-        if self.may_log(LockEvent::RenewalFails) {
-            self.inner().has_warned = true;
-            events::lock_suspect(&self.name, remaining, Nodes(nodes));
-        }
-        self.changed.notify_waiters();
     }
 }

@@ -1,160 +1,14 @@
-//! Waits for a round or a release. The caller is woken once, when the result is decided.
+//! Waits for a round or a release, and takes its result from the machine.
 
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use smallvec::SmallVec;
-
-use super::acquire::acquire_vote;
-use super::{Inner, Lease};
-use crate::engine::fleet::report::NodeVote;
+use super::Lease;
+use super::subscribers::{Replies, Subscriber, Topic};
 use crate::id::Instant;
+use crate::protocol::ReleaseOutcome;
 use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::safety::session::{Conclusion, RoundId};
-use crate::protocol::{AcquireVote, NodeMask, ReleaseOutcome};
-
-/// The subject of a subscription.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Topic {
-    /// The round that acquires. If it fails, its late replies are still recorded.
-    Acquire(RoundId),
-    /// One round of extensions.
-    Extend(RoundId),
-    /// A release whose caller waits for the confirmation.
-    Release,
-}
-
-/// A caller that is waiting for a round or a release, with the replies collected for it so far.
-#[derive(Debug)]
-pub(super) struct Subscriber {
-    topic: Topic,
-    waker: Option<Waker>,
-    replies: Replies,
-}
-
-impl Subscriber {
-    /// Creates a subscriber. Register it before sending the requests, so that it sees every reply.
-    pub(super) fn new(topic: Topic) -> Self {
-        Self { topic, waker: None, replies: Replies::default() }
-    }
-}
-
-/// The replies of the nodes. Usually all have granted, and nothing is allocated.
-#[derive(Debug, Default, Clone)]
-pub(super) struct Replies {
-    granted: NodeMask,
-    others: Vec<(usize, NodeVote)>,
-}
-
-impl Replies {
-    fn record(&mut self, node: usize, vote: NodeVote) {
-        match vote {
-            NodeVote::Granted => {
-                self.granted.insert(node);
-            }
-            vote => self.others.push((node, vote)),
-        }
-    }
-
-    /// The latest vote of each node.
-    pub(super) fn votes(&self, nodes: usize) -> Vec<NodeVote> {
-        (0..nodes).map(|node| self.vote(node)).collect()
-    }
-
-    /// The vote of one node. A later refusal or error, for example from a failed raise, overrides
-    /// its grant.
-    pub(super) fn vote(&self, node: usize) -> NodeVote {
-        match self.others.iter().rfind(|&&(of, _)| of == node) {
-            Some((_, vote)) => vote.clone(),
-            None if self.granted.contains(node) => NodeVote::Granted,
-            None => NodeVote::Pending,
-        }
-    }
-}
-
-impl Inner {
-    /// Records a vote for the subscriber of this topic.
-    pub(super) fn publish(&mut self, topic: Topic, node: usize, vote: NodeVote) {
-        if let Some(subscriber) = self.subscriber_of(topic) {
-            subscriber.replies.record(node, vote);
-        }
-    }
-
-    /// Whether some nodes have granted an acquire, and others have refused it because of another
-    /// caller.
-    pub(super) fn is_split(&mut self, round: RoundId) -> bool {
-        let Some(Subscriber { replies, .. }) = self.subscriber_of(Topic::Acquire(round)) else {
-            return false;
-        };
-        let is_contention =
-            |vote| matches!(acquire_vote(vote), AcquireVote::Held { .. } | AcquireVote::Queued);
-
-        replies.others.iter().any(|(_, vote)| is_contention(vote)) && replies.granted.len() > 0
-    }
-
-    fn subscriber_of(&mut self, topic: Topic) -> Option<&mut Subscriber> {
-        self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic)
-    }
-
-    /// Whether a caller is waiting to be woken. This is usually false for replies that arrive after
-    /// the quorum.
-    pub(super) fn is_awaited(&self) -> bool {
-        self.subscribers.iter().any(|subscriber| subscriber.waker.is_some())
-    }
-
-    /// Takes the wakers of the subscribers whose topic is decided.
-    #[inline]
-    pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<Waker, 1> {
-        let session = self.machine.session();
-        let mut wakers = SmallVec::new();
-
-        for subscriber in &mut self.subscribers {
-            if subscriber.waker.is_none() {
-                continue;
-            }
-
-            let is_decided = match subscriber.topic {
-                Topic::Acquire(round) | Topic::Extend(round) => session.is_decided(round, now),
-                Topic::Release => session.release_outcome() != ReleaseOutcome::Pending,
-            };
-            if is_decided && let Some(waker) = subscriber.waker.take() {
-                wakers.push(waker);
-            }
-        }
-
-        wakers
-    }
-
-    /// This node's vote in the failed acquire, even if it arrived after the round was decided.
-    pub(super) fn late_vote(&self, node: usize) -> NodeVote {
-        let subscriber =
-            self.subscribers.iter().find(|subscriber| matches!(subscriber.topic, Topic::Acquire(_)));
-        subscriber.map_or(NodeVote::Pending, |subscriber| subscriber.replies.vote(node))
-    }
-
-    /// Swaps the waker of a subscriber. The caller drops the old one after the mutex is released.
-    fn swap_waker(&mut self, topic: Topic, waker: &mut Option<Waker>) {
-        if let Some(subscriber) = self.subscriber_of(topic) {
-            std::mem::swap(&mut subscriber.waker, waker);
-        }
-    }
-
-    /// Goes on recording the votes of a failed acquire, because late replies show the caller whom
-    /// to wait for.
-    pub(super) fn keep_collecting(&mut self, round: RoundId, replies: &Replies) {
-        self.subscribers.push(Subscriber {
-            topic: Topic::Acquire(round),
-            waker: None,
-            replies: replies.clone(),
-        });
-    }
-
-    /// Removes a subscriber. The caller drops it after the mutex is released.
-    fn unsubscribe(&mut self, topic: Topic) -> Option<Subscriber> {
-        let index = self.subscribers.iter().position(|subscriber| subscriber.topic == topic)?;
-        Some(self.subscribers.swap_remove(index))
-    }
-}
 
 /// The handle with which a caller waits for the result of its [`Subscriber`]. Dropping it early
 /// cancels an acquire or an extension, but not a release.
@@ -181,13 +35,13 @@ impl<'a> Subscription<'a> {
             let event = Event::Conclude { round, may_acquire: lease.voided().is_none() };
             let result = lease.handle_with(event, |inner, outcome| {
                 let Outcome::Concluded(Some(conclusion)) = outcome else {
-                    inner.swap_waker(topic, waker);
+                    inner.subscribers.swap_waker(topic, waker);
                     return None;
                 };
 
-                let subscriber = inner.unsubscribe(topic)?;
+                let subscriber = inner.subscribers.unsubscribe(topic)?;
                 if topic == Topic::Acquire(round) && conclusion == Conclusion::Failed {
-                    inner.keep_collecting(round, &subscriber.replies);
+                    inner.subscribers.keep_collecting(round, &subscriber.replies);
                 }
                 Some((conclusion, subscriber))
             });
@@ -195,7 +49,7 @@ impl<'a> Subscription<'a> {
             if let Some(started) = started
                 && let Some((conclusion, subscriber)) = &result
             {
-                lease.log_votes(topic, started, Some(*conclusion), &subscriber.replies);
+                lease.log().votes(topic, started, Some(*conclusion), &subscriber.replies);
             }
             result
         })
@@ -209,11 +63,11 @@ impl<'a> Subscription<'a> {
             let mut inner = lease.inner();
             let outcome = inner.machine.session().release_outcome();
             if outcome == ReleaseOutcome::Pending {
-                inner.swap_waker(topic, waker);
+                inner.subscribers.swap_waker(topic, waker);
                 return None;
             }
 
-            let subscriber = inner.unsubscribe(topic)?;
+            let subscriber = inner.subscribers.unsubscribe(topic)?;
             Some((outcome, subscriber))
         })
         .await
@@ -249,7 +103,7 @@ impl Drop for Subscription<'_> {
             return;
         }
 
-        let subscriber = self.lease.inner().unsubscribe(topic);
+        let subscriber = self.lease.inner().subscribers.unsubscribe(topic);
         if let Topic::Acquire(round) | Topic::Extend(round) = topic {
             self.lease.handle(Event::Cancel(round));
         }
@@ -257,7 +111,7 @@ impl Drop for Subscription<'_> {
         if let Some(started) = self.started
             && let Some(subscriber) = &subscriber
         {
-            self.lease.log_votes(topic, started, None, &subscriber.replies);
+            self.lease.log().votes(topic, started, None, &subscriber.replies);
         }
     }
 }

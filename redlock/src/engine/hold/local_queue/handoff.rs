@@ -4,9 +4,10 @@
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use super::{LocalQueue, LocalQueues, LockKey, Place, QueueKind, Rule, State};
+use super::{LocalQueue, LocalQueues, Place, QueueKind, Rule, State};
 use crate::engine::hold::lease::Lease;
 use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::hold::lock_key::{LockKey, LockKind};
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::protocol::{Budget, yielding::Gap};
@@ -117,19 +118,19 @@ impl State {
 impl LocalQueues {
     /// Whether a caller in this process is waiting for this lock and has not been offered a lease
     /// yet.
-    pub(crate) fn is_waited_for(&self, key: &LockKey) -> bool {
+    pub(super) fn has_unserved_waiter(&self, key: &LockKey) -> bool {
         let mut state = self.state();
         state.queue_of(key).is_some_and(|queue| state.queues[queue].unserved_handoff().is_some())
     }
 
     /// The end of the latest pause in which this queue has let other processes go first.
-    pub(crate) fn last_pause(&self, key: &LockKey) -> Option<Instant> {
+    pub(super) fn last_pause(&self, key: &LockKey) -> Option<Instant> {
         Some(self.state().handoff_of(key)?.gap?.end)
     }
 
     /// Tells the next head of the queue since when this process has kept the lock. The head copies
     /// the time to its guard, because the queue is removed when its last waiter leaves.
-    pub(crate) fn set_busy_since(&self, key: &LockKey, since: Instant) {
+    pub(super) fn set_busy_since(&self, key: &LockKey, since: Instant) {
         if let Some(handoff) = self.state().handoff_of(key) {
             handoff.busy_since = Some(since);
         }
@@ -141,7 +142,14 @@ impl LocalQueues {
     }
 
     /// Notes that this process now holds the lock. A permit is noted under the name of its slot.
-    pub(crate) fn held(&self, lease: &Arc<Lease>) {
+    pub(crate) fn held(&self, guard: &LeaseGuard) {
+        // Writers wait for local holders without contacting the nodes. So leave out a reader,
+        // because a writer must queue on the nodes to hold back new readers.
+        if guard.key().kind == LockKind::Shared {
+            return;
+        }
+        let lease = guard.lease();
+
         // The earlier lease is dropped outside of the mutex.
         let earlier = self.state().holders.insert(lease.name.clone(), Arc::clone(lease));
         drop(earlier);
@@ -156,9 +164,9 @@ impl LocalQueues {
 
     /// Offers a lease to the head of its queue. Gives the lease back as the error if nobody is
     /// waiting, or if every waiter already has an offer.
-    pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
+    pub(super) fn try_offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let state = self.state();
-        let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };
+        let Some(queue) = state.queue_of(guard.key()) else { return Err(guard) };
 
         super::change(state, queue, |queue| {
             let Some(handoff) = queue.unserved_handoff() else { return Err(guard) };
@@ -182,7 +190,7 @@ impl LocalQueues {
 
     /// Records a release in this process, and wakes the first waiter of each queue that competes
     /// for the lock. If a `gap` is given, the waiters for `key` let others go first until it ends.
-    pub(crate) fn released(&self, key: &LockKey, lease: &Arc<Lease>, gap: Option<Gap>, env: &dyn Env) {
+    pub(super) fn released(&self, key: &LockKey, lease: &Arc<Lease>, gap: Option<Gap>) {
         let mut state = self.state();
         let former_holder = state.take_holder(lease);
 
@@ -194,7 +202,7 @@ impl LocalQueues {
             let Some(handoff) = queue.handoff() else { continue };
 
             if kind == key.kind {
-                handoff.on_release(gap, env.now());
+                handoff.on_release(gap, lease.now());
             }
 
             // Ignore the number of permits when comparing kinds, because semaphores of different
@@ -217,6 +225,16 @@ impl Place<'_> {
     /// another kind.
     fn with_handoff<T: Default>(&self, access: impl FnOnce(&mut Handoff) -> T) -> T {
         self.with_queue(|queue| queue.handoff().map(access)).unwrap_or_default()
+    }
+
+    /// Whether the lock has a single slot, and no other local caller has a part in it. The head
+    /// then needs no [inspection](Self::inspect), and no wait.
+    pub(crate) fn is_undisturbed(&self, names: &[LockName]) -> bool {
+        let [name] = names else { return false };
+        let State { queues, holders, .. } = &mut *self.local_queues.state();
+        let Some(handoff) = queues[self.queue].handoff() else { return false };
+
+        handoff.offered.is_empty() && handoff.gap.is_none() && !holders.contains_key(name)
     }
 
     /// Tells the head of the queue what to do next, given the `names` of the lock's slots. Takes an

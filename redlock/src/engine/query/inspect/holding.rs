@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::engine::hold::holder::{Holder, stamp_of};
-use crate::engine::hold::lease::Hold;
+use crate::engine::hold::description::stamp_of;
+use crate::engine::hold::holder::Holder;
+use crate::engine::hold::lease::HoldHandle;
 use crate::id::{FencingToken, LockName};
 use crate::node::{Inspection, OwnerId};
 use crate::protocol::safety::long_keys::outlasts;
@@ -193,7 +194,7 @@ impl Holding {
     ///
     /// `shown` is the holder that an inspection found. If there is none, the description comes from
     /// local state.
-    pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
+    pub(crate) fn of_this_process(hold: &HoldHandle, shown: Option<Self>) -> Self {
         let now = hold.lease.now();
         if let Some(shown) = shown {
             return Self { is_own: true, ..shown };

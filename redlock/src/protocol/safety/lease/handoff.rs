@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::{Ending, LeaseMachine, Outcome, Renewal, State, Terms};
+use super::{Disposal, Ending, LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
 /// Handoffs end this long after the grant. By then the cost of acquiring again is small in
@@ -65,12 +65,12 @@ impl LeaseMachine {
 
     /// Ends a hold, and offers the lease to the next holder with the next fencing token. Both
     /// happen in one step, so that a loss of the lease always affects exactly one of the two holds.
-    pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
+    pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Disposal {
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
         if !is_held || !self.may_release(self.ending, now) {
-            return Outcome::Refused;
+            return Disposal::Release;
         }
-        let Some(handoffs) = self.handoffs else { return Outcome::Refused };
+        let Some(handoffs) = self.handoffs else { return Disposal::Release };
 
         // Give other processes a turn once the lease has run out of handoffs, or is too old for
         // another one.
@@ -78,7 +78,7 @@ impl LeaseMachine {
         let is_too_old =
             now.saturating_since(self.granted_at) >= MAX_HANDOFF_AGE && protections.handoff_bound();
         if handoffs == 0 || is_too_old {
-            return Outcome::Yield;
+            return Disposal::Yield;
         }
 
         self.handoffs = Some(handoffs - 1);
@@ -90,7 +90,7 @@ impl LeaseMachine {
         self.work = None;
         self.former.push(self.session.valid_until());
         self.await_holder(now);
-        Outcome::Done
+        Disposal::Offer
     }
 
     /// Offers an undelivered lease to a waiter. The token is unchanged, because no caller has seen

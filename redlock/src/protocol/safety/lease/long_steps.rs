@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::{LeaseMachine, Renewal, StepRequest};
 use crate::id::{Instant, Ttl};
-use crate::protocol::DriftFactor;
-use crate::protocol::safety::step::{self, KeyLimits, StepError};
+use crate::protocol::safety::step::{self, KeyLimits};
 use crate::protocol::safety::stop::Check;
+use crate::protocol::{DriftFactor, StepError};
 
 /// The time for which the keys stay because of long steps. The earliest instant stands for none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -116,8 +116,8 @@ impl LeaseMachine {
 
     /// Ends the wait of a step that has just begun, or never will. From now on, the extensions keep
     /// the keys for it only if it has begun.
-    pub(crate) fn end_wait(&mut self) {
-        if let Some(end) = self.current_work().long_steps_end() {
+    pub(super) fn end_wait(&mut self) {
+        if let Some(end) = self.current_work().steps.latest_long_end() {
             let covered_until = step::covered_until(Duration::ZERO, self.terms.ttl, end);
             self.cover.needed = self.cover.needed.max(covered_until.min(self.cover.requested));
         }
@@ -127,7 +127,7 @@ impl LeaseMachine {
     }
 
     /// Admits a waiting step if the validity covers it, or a quorum keeps the keys for its time.
-    pub(crate) fn begin_long_step(
+    pub(super) fn begin_long_step(
         &mut self,
         hold: usize,
         request: StepRequest,
@@ -144,7 +144,7 @@ impl LeaseMachine {
         }
         self.record_step(hold, request, decision, stated_end, now)?;
 
-        self.work_mut().mark_long_step(stated_end);
+        self.work_mut().steps.mark_long(stated_end);
         Ok(())
     }
 
@@ -217,7 +217,7 @@ impl LeaseMachine {
     /// despite a renewal limit or a shutdown. That costs others nothing, because the keys stay
     /// anyway. Renewing only until the step's end would let it finish within the stop margin.
     pub(crate) fn step_needs_renewal(&self) -> bool {
-        let Some(end) = self.current_work().long_steps_end() else { return false };
+        let Some(end) = self.current_work().steps.latest_long_end() else { return false };
 
         // The keys may stay for longer, because of an earlier step that is done.
         let needed_until = step::covered_until(Duration::ZERO, self.terms.ttl, end);

@@ -2,6 +2,7 @@
 //! clocks.
 
 mod clock_jumps;
+mod guard_end;
 mod holds;
 mod inner_steps;
 mod leftovers;
@@ -14,7 +15,7 @@ mod stopping;
 use super::*;
 use crate::protections::Protections;
 use crate::protocol::safety::session::{KeyEffect, RoundId, VoteEvent};
-use crate::protocol::safety::stop::{Check, Cutoff, Report};
+use crate::protocol::safety::stop::{Check, Cutoff, WorkEvent};
 use crate::protocol::{DriftFactor, Quorum, StepError, Vote};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -38,6 +39,19 @@ const VALID: u64 = 9_898;
 /// The start of the stop margin.
 const MARGIN: u64 = VALID - 2_500;
 const EXPIRED: Cutoff = Cutoff::Fault(LostReason::Expired);
+
+const NO_FACTS: GuardEnd = GuardEnd { hold: 0, has_tokens: false, has_waiter: false, groups: None };
+const END_GUARD: Event = Event::EndGuard(NO_FACTS);
+const OFFER: Outcome = Outcome::Disposed(Disposal::Offer);
+const RELEASE: Outcome = Outcome::Disposed(Disposal::Release);
+
+fn end_beside_waiter(hold: usize) -> Event {
+    Event::EndGuard(GuardEnd { hold, has_waiter: true, ..NO_FACTS })
+}
+
+fn release_at(time: Instant) -> Outcome {
+    Outcome::Disposed(Disposal::ReleaseAt(time))
+}
 
 fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
@@ -80,7 +94,7 @@ fn renew(lease: &mut LeaseMachine, millis: u64) -> Extension {
         let _ = lease.handle(event, at(millis));
     }
     if let Some(cover) = extension.covers {
-        let _ = lease.handle(Event::Covered(cover), at(millis));
+        let _ = lease.handle(Event::Renewed(Some(cover)), at(millis));
     }
     extension
 }
@@ -91,14 +105,16 @@ const fn request_for(millis: u64) -> StepRequest {
 }
 
 /// A delivered lease whose holder has reported this at time 0.
-fn with(reports: &[Report]) -> LeaseMachine {
+fn with(reports: &[WorkEvent]) -> LeaseMachine {
     let mut lease = delivered(PLAIN);
-    reports.iter().for_each(|&report| lease.report(0, report, at(0)));
+    for &event in reports {
+        let _ = lease.handle(Event::Work { hold: 0, event }, at(0));
+    }
     lease
 }
 
 fn step(lease: &mut LeaseMachine, from: u64, until: u64) -> Result<(), StepError> {
-    lease.begin_step(0, request_for(until - from), at(until), at(from))
+    lease.admit_step(0, StepKind::Short, request_for(until - from), at(until), at(from))
 }
 
 fn supervise(lease: &LeaseMachine, millis: u64) -> Check<Cutoff> {
@@ -169,7 +185,7 @@ fn keys_stay_for_the_takeover_delay_and_the_surplus() {
 fn ending_of_a_hold_does_not_pass_to_the_next_one() {
     let first = Terms { surplus: SECOND, ..PLAIN };
     let next = Event::Begin(Terms { takeover_delay: SECOND, ..PLAIN });
-    let handoff = [Event::Deliver, Event::CutShort, Event::Offer { hold: 0 }, next, Event::Deliver];
+    let handoff = [Event::Deliver, Event::CutShort, end_beside_waiter(0), next, Event::Deliver];
 
     assert!(!releases(first, &handoff));
     assert!(releases(first, &[&handoff[..], &[Event::Drop]].concat()));
@@ -196,7 +212,7 @@ fn no_event_releases_keys_left_to_expire() {
         for later in [
             Event::Release,
             Event::Shutdown,
-            Event::Offer { hold: 0 },
+            end_beside_waiter(0),
             Event::RetryReleases,
             Event::CutShort,
             lose,
@@ -227,12 +243,12 @@ fn handoff_is_refused_when_unsafe_or_unfair() {
     let offer = |terms, before, millis| {
         let mut lease = granted(terms, true, 0);
         let _ = (lease.handle(Event::Deliver, at(0)), lease.handle(before, at(0)));
-        lease.handle(Event::Offer { hold: 0 }, at(millis)).outcome
+        lease.handle(end_beside_waiter(0), at(millis)).outcome
     };
-    assert_eq!(offer(PLAIN, Event::Tick, 99), Outcome::Done);
-    assert_eq!(offer(PLAIN, Event::Tick, 100), Outcome::Yield);
-    assert_eq!(offer(Terms { at_least: Some(SECOND), ..PLAIN }, Event::Tick, 0), Outcome::Refused);
-    assert_eq!(offer(PLAIN, Event::RaiseToken(FencingToken::new(20).unwrap()), 0), Outcome::Refused);
+    assert_eq!(offer(PLAIN, Event::Tick, 99), OFFER);
+    assert_eq!(offer(PLAIN, Event::Tick, 100), Outcome::Disposed(Disposal::Yield));
+    assert_eq!(offer(Terms { at_least: Some(SECOND), ..PLAIN }, Event::Tick, 0), RELEASE);
+    assert_eq!(offer(PLAIN, Event::RaiseToken(FencingToken::new(20).unwrap()), 0), RELEASE);
 }
 
 #[test]

@@ -107,6 +107,7 @@ impl NodeAccount {
     }
 
     /// Ends an awaited request.
+    #[inline]
     pub(super) fn record_reply(&mut self, effect: KeyEffect) {
         self.awaited = self.awaited.saturating_sub(1);
         match effect {
@@ -160,12 +161,14 @@ impl NodeAccount {
     }
 
     /// Whether a release is to be sent now. None is needed once every key has expired.
+    #[inline]
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.needs_release() && now < self.gone_at
     }
 
     /// Whether a release should be sent: the node may still have a key, and no release is in flight
     /// or waiting for its retry.
+    #[inline]
     pub(super) fn needs_release(&self) -> bool {
         match self.release {
             // Send the first release even if earlier requests still await their replies. It usually
@@ -195,6 +198,7 @@ impl NodeAccount {
 
     /// Records the reply to a release. `settled` means that the unanswered requests that this
     /// release covers can no longer run, and so cannot recreate the key.
+    #[inline]
     pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
 
@@ -244,6 +248,7 @@ impl NodeAccount {
     }
 
     /// Whether the node has no key of this owner, and pending requests can no longer create one.
+    #[inline]
     pub(super) fn is_settled(&self, now: Instant) -> bool {
         let is_empty = !self.awaits_reply() && self.open.count() == 0;
         is_empty || self.release == Release::Complete || now >= self.gone_at

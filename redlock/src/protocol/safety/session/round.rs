@@ -90,11 +90,10 @@ impl Round {
             if self.is_late(now, protections) {
                 return Some(Conclusion::Failed);
             }
-            if !self.awaits_token(protections) {
-                return Some(Conclusion::Held {
-                    valid_until: self.valid_until,
-                    token: self.token(protections),
-                });
+
+            let token = self.token(protections);
+            if token.is_some() || !self.is_fenced() {
+                return Some(Conclusion::Held { valid_until: self.valid_until, token });
             }
         }
 
@@ -118,7 +117,11 @@ impl Round {
 
     /// Whether the round needs a fencing token that is not yet stored on a quorum.
     fn awaits_token(&self, protections: &Protections) -> bool {
-        matches!(self.kind, Kind::Acquire { fencing: Some(_), .. }) && self.token(protections).is_none()
+        self.is_fenced() && self.token(protections).is_none()
+    }
+
+    fn is_fenced(&self) -> bool {
+        matches!(self.kind, Kind::Acquire { fencing: Some(_), .. })
     }
 
     /// The fencing token that a quorum stores.

@@ -48,27 +48,16 @@ impl Drain {
     }
 }
 
-/// Whether a shutdown has stopped the work of a hold early.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Interruption {
-    None,
-    New,
-    /// The report of the shutdown includes it.
-    Counted,
-}
-
 /// The effect of a shutdown on the work of one hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Draining {
     drain: Option<Drain>,
     /// Whether only a running step was allowed to take this lock.
     is_for_outer_step: bool,
-    interruption: Interruption,
 }
 
 impl Draining {
-    pub(super) const NOT_YET: Self =
-        Self { drain: None, is_for_outer_step: false, interruption: Interruption::None };
+    pub(super) const NOT_YET: Self = Self { drain: None, is_for_outer_step: false };
 
     pub(super) fn begin(&mut self, drain: Drain) {
         self.drain = Some(drain.and(self.drain));
@@ -78,7 +67,7 @@ impl Draining {
         self.is_for_outer_step = true;
     }
 
-    pub(super) fn drain(&self) -> Option<Drain> {
+    pub(crate) fn drain(&self) -> Option<Drain> {
         self.drain
     }
 
@@ -94,21 +83,5 @@ impl Draining {
 
     pub(super) fn too_late_for(&self, time: Duration) -> Instant {
         self.drain.map_or(Instant::NEVER, |drain| drain.too_late_for(time))
-    }
-
-    /// Records that the work stops early. That only counts during a shutdown.
-    pub(super) fn interrupt(&mut self) {
-        if self.drain.is_some() {
-            self.interruption = self.interruption.max(Interruption::New);
-        }
-    }
-
-    /// Returns true once for work that the shutdown has interrupted.
-    pub(super) fn take_interruption(&mut self) -> bool {
-        let is_new = self.interruption == Interruption::New;
-        if is_new {
-            self.interruption = Interruption::Counted;
-        }
-        is_new
     }
 }

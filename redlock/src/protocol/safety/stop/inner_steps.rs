@@ -4,7 +4,7 @@ use super::Validity;
 use crate::id::Instant;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct InnerSteps {
+pub(crate) struct InnerSteps {
     /// The stated ends of the live ones.
     ends: Vec<Instant>,
     /// The time at which the latest one ended, or became overdue.
@@ -14,7 +14,7 @@ pub(super) struct InnerSteps {
 impl InnerSteps {
     pub(super) const NONE: Self = Self { ends: Vec::new(), last_ended: Instant::from_nanos(0) };
 
-    pub(super) fn begin(&mut self, stated_end: Instant) {
+    pub(crate) fn begin(&mut self, stated_end: Instant) {
         self.ends.push(stated_end);
     }
 

@@ -30,7 +30,7 @@ fn after(terms: Terms, events: &[(Event, u64)]) -> LeaseMachine {
 }
 
 fn offered(terms: Terms) -> LeaseMachine {
-    after(terms, &[(Event::Deliver, 0), (Event::Offer { hold: 0 }, 5)])
+    after(terms, &[(Event::Deliver, 0), (end_beside_waiter(0), 5)])
 }
 
 fn extend(lease: &mut LeaseMachine, length: Length, millis: u64) -> Extension {
@@ -191,7 +191,7 @@ fn each_change_is_reported_once() {
 
     for (event, change, begins_release) in [
         (Event::Deliver, None, false),
-        (Event::Offer { hold: 0 }, Some(Change::HandedOff { held_since: at(1) }), false),
+        (end_beside_waiter(0), Some(Change::HandedOff { held_since: at(1) }), false),
         (Event::Tick, None, false),
         (Event::Drop, Some(Change::Ended { lost: None, is_new_loss: false, held_since: at(2) }), true),
         (Event::Drop, None, false),
@@ -296,13 +296,14 @@ fn raised_token_never_falls_and_must_be_stored_beyond_the_span() {
 fn each_hold_has_the_next_token_until_the_span_ends() {
     let mut lease = delivered(PLAIN);
     for (hold, token) in [(0, TOP - 1), (1, TOP)] {
-        for event in [Event::Offer { hold }, Event::Begin(PLAIN), Event::Deliver] {
+        assert_eq!(apply(&mut lease, end_beside_waiter(hold), 0), OFFER);
+        for event in [Event::Begin(PLAIN), Event::Deliver] {
             assert_eq!(apply(&mut lease, event, 0), Outcome::Done, "{event:?}");
         }
         assert_eq!(lease.token(), FencingToken::new(token));
-        assert_eq!(apply(&mut lease, Event::Offer { hold }, 0), Outcome::Refused, "that hold has ended");
+        assert_eq!(apply(&mut lease, end_beside_waiter(hold), 0), RELEASE, "that hold has ended");
     }
-    assert_eq!(apply(&mut lease, Event::Offer { hold: 2 }, 0), Outcome::Yield);
+    assert_eq!(apply(&mut lease, end_beside_waiter(2), 0), Outcome::Disposed(Disposal::Yield));
 }
 
 #[test]
@@ -317,8 +318,12 @@ fn former_holder_gains_nothing_from_a_renewal() {
 
 #[test]
 fn expired_lease_is_not_handed_off() {
-    let mut lease = delivered(Terms { ttl: Ttl::from_const(Duration::from_millis(50)), ..PLAIN });
-    assert_eq!(lease.handle(Event::Offer { hold: 0 }, lease.lost_at()).outcome, Outcome::Refused);
+    let mut lease = delivered(Terms {
+        ttl: Ttl::from_const(Duration::from_millis(50)),
+        stop_margin: Duration::ZERO,
+        ..PLAIN
+    });
+    assert_eq!(lease.handle(end_beside_waiter(0), lease.lost_at()).outcome, RELEASE);
 }
 
 #[test]
@@ -395,7 +400,7 @@ fn first_end_of_a_lease_stands() {
 fn lease_that_has_ended_is_not_handed_off() {
     for end in [Event::Lose(LostReason::Missing), Event::Release] {
         let mut lease = after(PLAIN, &[(Event::Deliver, 0), (end, 0)]);
-        assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, 5), Outcome::Refused, "{end:?}");
+        assert_eq!(apply(&mut lease, end_beside_waiter(0), 5), RELEASE, "{end:?}");
     }
 }
 
@@ -419,6 +424,6 @@ fn keys_that_must_stay_are_not_handed_off() {
     let terms = Terms { takeover_delay: SECOND, ..PLAIN };
     for ending in [Event::CutShort, Event::LetExpire] {
         let mut lease = after(terms, &[(Event::Deliver, 0), (ending, 0)]);
-        assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, 5), Outcome::Refused, "{ending:?}");
+        assert_eq!(apply(&mut lease, end_beside_waiter(0), 5), RELEASE, "{ending:?}");
     }
 }

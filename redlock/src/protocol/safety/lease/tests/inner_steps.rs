@@ -4,14 +4,14 @@
 use super::*;
 use crate::protocol::safety::stop::{Grace, StepDown};
 
-const RETIRED: [Report; 3] =
-    [Report::Leads, Report::Grace(Grace::Default), Report::StepDown(StepDown::Retired)];
+const RETIRED: [WorkEvent; 3] =
+    [WorkEvent::Leads, WorkEvent::Grace(Grace::Default), WorkEvent::StepDown(StepDown::Retired)];
 const GRACE: Cutoff = Cutoff::Grace(SECOND);
 /// A quarter of the margin is left from then on.
 const RESERVE: u64 = VALID - 625;
 
 fn inner_step(lease: &mut LeaseMachine, from: u64, until: u64) -> Result<(), StepError> {
-    lease.begin_inner_step(0, request_for(until - from), at(until), at(from))
+    lease.admit_step(0, StepKind::Inner, request_for(until - from), at(until), at(from))
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn inner_step_defers_the_end_of_the_grace() {
     assert_eq!(inner_step(&mut lease, 0, 3_000), Ok(()));
     assert_cancelled_at(&lease, 5_000, GRACE);
 
-    lease.report(0, Report::InnerStepEnded(at(5_000)), at(2_000));
+    lease.report(0, WorkEvent::InnerStepEnded(at(5_000)), at(2_000));
     assert_cancelled_at(&lease, 3_000, GRACE);
 }
 
@@ -32,7 +32,7 @@ fn overdue_inner_step_changes_nothing_when_it_ends() {
     assert_eq!(inner_step(&mut lease, 0, 3_000), Ok(()));
 
     for stated_end in [3_000, 2_000] {
-        lease.report(0, Report::InnerStepEnded(at(stated_end)), at(4_000));
+        lease.report(0, WorkEvent::InnerStepEnded(at(stated_end)), at(4_000));
     }
     assert_cancelled_at(&lease, 3_000, GRACE);
 }
@@ -41,7 +41,7 @@ fn overdue_inner_step_changes_nothing_when_it_ends() {
 fn work_gets_a_moment_for_the_result_of_an_inner_step() {
     let mut lease = with(&RETIRED);
     assert_eq!(inner_step(&mut lease, 0, 5_000), Ok(()));
-    lease.report(0, Report::InnerStepEnded(at(5_000)), at(2_000));
+    lease.report(0, WorkEvent::InnerStepEnded(at(5_000)), at(2_000));
 
     assert!(matches!(supervise(&lease, 2_000), Check::RepeatAt(time) if time < at(3_000)));
 }
@@ -79,13 +79,13 @@ fn no_inner_step_starts_once_the_cancellation_is_due() {
 #[test]
 fn running_step_may_always_take_inner_steps() {
     let nested = StepRequest { is_nested: true, ..request_for(1_000) };
-    assert_eq!(with(&RETIRED).begin_inner_step(0, nested, at(3_000), at(2_000)), Ok(()));
+    assert_eq!(with(&RETIRED).admit_step(0, StepKind::Inner, nested, at(3_000), at(2_000)), Ok(()));
 }
 
 #[test]
 fn inner_step_of_another_hold_defers_nothing() {
     let mut lease = with(&RETIRED);
-    assert_eq!(lease.begin_inner_step(1, request_for(5_000), at(5_000), at(0)), Ok(()));
+    assert_eq!(lease.admit_step(1, StepKind::Inner, request_for(5_000), at(5_000), at(0)), Ok(()));
     assert_cancelled_at(&lease, 1_000, GRACE);
 }
 

@@ -10,7 +10,7 @@ fn drop_releases(mut lease: LeaseMachine, millis: u64) -> bool {
 }
 
 fn delay_release(mut lease: LeaseMachine, millis: u64) -> Outcome {
-    lease.handle(Event::DelayRelease, at(millis)).outcome
+    lease.handle(END_GUARD, at(millis)).outcome
 }
 
 /// The estimate for the first hold at time 0, on a store that counts in this unit.
@@ -21,36 +21,36 @@ fn stay_until(lease: &LeaseMachine, granularity: Duration) -> Option<Instant> {
 #[test]
 fn outage_keeps_the_keys_until_a_renewal_succeeds() {
     assert!(!drop_releases(after(DELAYED, &[Event::RenewalFailed]), 0));
-    assert!(drop_releases(after(DELAYED, &[Event::RenewalFailed, Event::Renewed]), 0));
+    assert!(drop_releases(after(DELAYED, &[Event::RenewalFailed, Event::Renewed(None)]), 0));
 }
 
 #[test]
 fn outage_after_the_hold_does_not_prevent_a_delayed_release() {
-    let lease = after(DELAYED, &[ABANDON, Event::DelayRelease, Event::RenewalFailed]);
+    let lease = after(DELAYED, &[ABANDON, END_GUARD, Event::RenewalFailed]);
     assert!(drop_releases(lease, 2_000));
 }
 
 #[test]
 fn abandoned_step_keeps_the_keys_for_exactly_its_time() {
     assert!(!after(PLAIN, &[]).has_abandoned_step());
-    assert_eq!(delay_release(after(PLAIN, &[]), 0), Outcome::Refused);
+    assert_eq!(delay_release(after(PLAIN, &[]), 0), RELEASE);
 
     let lease = after(PLAIN, &[ABANDON, Event::AbandonStep(SECOND)]);
     assert!(lease.has_abandoned_step());
     assert!(!drop_releases(lease.clone(), 1_999));
     assert!(drop_releases(lease.clone(), 2_000));
-    assert_eq!(delay_release(lease.clone(), 1_999), Outcome::Delayed(at(2_000)));
-    assert_eq!(delay_release(lease, 2_000), Outcome::Refused);
+    assert_eq!(delay_release(lease.clone(), 1_999), release_at(at(2_000)));
+    assert_eq!(delay_release(lease, 2_000), RELEASE);
 }
 
 #[test]
 fn keys_that_are_left_to_expire_get_no_delayed_release() {
-    assert_eq!(delay_release(after(PLAIN, &[ABANDON, Event::LetExpire]), 0), Outcome::Refused);
+    assert_eq!(delay_release(after(PLAIN, &[ABANDON, Event::LetExpire]), 0), RELEASE);
 }
 
 #[test]
 fn delayed_release_ends_the_hold_but_not_the_lease() {
-    let mut lease = after(PLAIN, &[ABANDON, Event::DelayRelease]);
+    let mut lease = after(PLAIN, &[ABANDON, END_GUARD]);
     assert_eq!((lease.end_of(0, at(0)), lease.end(at(0))), (Some(End::Released), None));
     assert_eq!(stay_until(&lease, SECOND), Some(at(2_000)));
 
@@ -69,14 +69,13 @@ fn hold_that_has_expired_stays_lost_during_a_delayed_release() {
     let mut lease = after(PLAIN, &[]);
     let _ = lease.handle(ABANDON, at(9_000));
 
-    assert_eq!(lease.handle(Event::DelayRelease, at(10_000)).outcome, Outcome::Delayed(at(11_000)));
+    assert_eq!(lease.handle(END_GUARD, at(10_000)).outcome, release_at(at(11_000)));
     assert_eq!(lease.end_of(0, at(10_000)), Some(End::Lost(LostReason::Expired)));
 }
 
 #[test]
 fn only_keys_that_were_left_behind_have_an_expiry() {
-    let handoff =
-        [Event::Offer { hold: 0 }, Event::Begin(PLAIN), Event::Deliver, Event::LetExpire, Event::Drop];
+    let handoff = [end_beside_waiter(0), Event::Begin(PLAIN), Event::Deliver, Event::LetExpire, Event::Drop];
     let gone: [&[Event]; 4] = [&[], &[Event::Drop], &[Event::Lose(LostReason::Missing)], &handoff];
 
     for events in gone {
@@ -119,7 +118,7 @@ fn expiry_during_a_delayed_release_is_a_loss_only_before_the_step_is_over() {
     // The validity ends at 9,898 ms.
     for (abandoned_at, lost) in [(4_898, None), (4_899, Some(LostReason::Expired))] {
         let mut lease = after(PLAIN, &[]);
-        for event in [Event::AbandonStep(5 * SECOND), Event::DelayRelease] {
+        for event in [Event::AbandonStep(5 * SECOND), END_GUARD] {
             let _ = lease.handle(event, at(abandoned_at));
         }
 
@@ -129,7 +128,7 @@ fn expiry_during_a_delayed_release_is_a_loss_only_before_the_step_is_over() {
 
 #[test]
 fn missing_keys_during_a_delayed_release_are_a_loss() {
-    let mut lease = after(PLAIN, &[ABANDON, Event::DelayRelease]);
+    let mut lease = after(PLAIN, &[ABANDON, END_GUARD]);
     let change = lease.handle(Event::Lose(LostReason::Missing), at(1_000)).change;
 
     assert_eq!(change, ended(Some(LostReason::Missing)));
@@ -138,5 +137,5 @@ fn missing_keys_during_a_delayed_release_are_a_loss() {
 #[test]
 fn undelivered_lease_gets_no_delayed_release() {
     let terms = Terms { at_least: Some(3 * SECOND), takeover_delay: 21 * SECOND, ..PLAIN };
-    assert_eq!(delay_release(granted(terms, true, 0), 0), Outcome::Refused);
+    assert_eq!(delay_release(granted(terms, true, 0), 0), RELEASE);
 }

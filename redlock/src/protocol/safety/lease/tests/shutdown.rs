@@ -4,20 +4,24 @@ use super::*;
 use crate::protocol::StopReason;
 use crate::protocol::safety::stop::{Drain, Grace, StepDown};
 
-const STEP_DOWN: [Report; 2] = [Report::Grace(Grace::Default), Report::StepDown(StepDown::ShutDown)];
+const STEP_DOWN: [WorkEvent; 2] = [WorkEvent::Grace(Grace::Default), WorkEvent::StepDown(StepDown::ShutDown)];
 
 /// A shutdown that begins at 0.
-fn drain(timeout: u64) -> Report {
-    Report::Drain(Drain::new(at(0), Duration::from_millis(timeout)))
+fn drain(timeout: u64) -> WorkEvent {
+    WorkEvent::Drain(Drain::new(at(0), Duration::from_millis(timeout)))
 }
 
-fn told(is_own_future: bool) -> Report {
-    Report::Told { reason: StopReason::ShutDown, is_own_future }
+fn told(is_own_future: bool) -> WorkEvent {
+    WorkEvent::Told { reason: StopReason::ShutDown, is_own_future }
 }
 
-fn leader(reports: &[Report]) -> LeaseMachine {
+fn leader(reports: &[WorkEvent]) -> LeaseMachine {
     // Only the first grace counts, so the default comes last.
-    with(&[&[Report::Leads], reports, &STEP_DOWN].concat())
+    with(&[&[WorkEvent::Leads], reports, &STEP_DOWN].concat())
+}
+
+fn count_interruption(lease: &mut LeaseMachine, hold: usize) -> bool {
+    lease.handle(Event::CountInterruption { hold }, at(0)).outcome == Outcome::Done
 }
 
 #[test]
@@ -41,7 +45,8 @@ fn long_step_waits_no_longer_than_it_could_begin() {
 #[test]
 fn part_of_a_running_step_only_has_to_begin_before_the_deadline() {
     let nested = StepRequest { is_nested: true, ..request_for(1_000) };
-    let begin = |millis| with(&[drain(4_000)]).begin_step(0, nested, at(millis + 1_000), at(millis));
+    let begin =
+        |millis| with(&[drain(4_000)]).admit_step(0, StepKind::Short, nested, at(millis + 1_000), at(millis));
 
     assert_eq!([3_999, 4_000].map(begin), [Ok(()), Err(StepError::StopRequested)]);
 }
@@ -50,7 +55,7 @@ fn part_of_a_running_step_only_has_to_begin_before_the_deadline() {
 fn lock_that_a_step_has_taken_gets_no_more_time_for_its_own_steps() {
     assert!(!with(&[drain(4_000)]).work(0).draining().is_for_outer_step());
 
-    let mut lease = with(&[drain(4_000), Report::TakenByStep]);
+    let mut lease = with(&[drain(4_000), WorkEvent::TakenByStep]);
     assert!(lease.work(0).draining().is_for_outer_step());
     assert_eq!(step(&mut lease, 2_000, 6_000), Err(StepError::StopRequested));
 }
@@ -78,7 +83,7 @@ fn shutdown_that_ends_first_counts() {
 
 #[test]
 fn second_shutdown_withdraws_no_request() {
-    let lease = with(&[drain(4_000), Report::Drain(Drain::new(at(2_500), SECOND))]);
+    let lease = with(&[drain(4_000), WorkEvent::Drain(Drain::new(at(2_500), SECOND))]);
     assert_eq!(lease.stop_request(0, at(2_500)), Check::Done(StopReason::ShutDown));
 }
 
@@ -91,7 +96,7 @@ fn leader_that_has_noticed_cleans_up_until_a_second_before_the_deadline() {
 
 #[test]
 fn refused_step_begins_a_clean_up_unless_the_leader_asks_again() {
-    let refusal = Report::ToldByRefusal;
+    let refusal = WorkEvent::ToldByRefusal;
     let cases = [
         (&[refusal][..], 5_000),
         (&[refusal; 2], 1_000),
@@ -109,10 +114,10 @@ fn refused_step_begins_a_clean_up_unless_the_leader_asks_again() {
 
 #[test]
 fn other_leaders_get_only_their_grace() {
-    let chosen = Report::Grace(Grace::Chosen(SECOND));
-    let at_risk = Report::Told { reason: StopReason::AtRisk, is_own_future: true };
+    let chosen = WorkEvent::Grace(Grace::Chosen(SECOND));
+    let at_risk = WorkEvent::Told { reason: StopReason::AtRisk, is_own_future: true };
     for reports in
-        [&[][..], &[told(false)], &[at_risk], &[told(true), chosen], &[told(true), Report::LeftToTokens]]
+        [&[][..], &[told(false)], &[at_risk], &[told(true), chosen], &[told(true), WorkEvent::LeftToTokens]]
     {
         let lease = leader(&[&[drain(6_000)], reports].concat());
         assert_eq!(lease.grace_end(at(0)).map(|(_, end)| end), Some(at(1_000)), "{reports:?}");
@@ -121,7 +126,7 @@ fn other_leaders_get_only_their_grace() {
 
 #[test]
 fn stalled_leader_gets_no_time_for_a_clean_up() {
-    let lease = leader(&[drain(6_000), told(true), Report::ExpectHeartbeats(2 * SECOND)]);
+    let lease = leader(&[drain(6_000), told(true), WorkEvent::ExpectHeartbeats(2 * SECOND)]);
     assert_cancelled_at(&lease, 2_000, Cutoff::Fault(LostReason::Stalled));
 }
 
@@ -131,11 +136,11 @@ fn holder_that_was_stopped_counts_once() {
     assert!(step(&mut refused, 3_000, 4_000).is_err());
 
     for mut lease in [refused, with(&[drain(4_000), told(false)])] {
-        assert!(!lease.take_interruption(1));
-        assert!(lease.take_interruption(0));
+        assert!(!count_interruption(&mut lease, 1));
+        assert!(count_interruption(&mut lease, 0));
 
         lease.report(0, told(true), at(3_000));
-        assert!(!lease.take_interruption(0));
+        assert!(!count_interruption(&mut lease, 0));
     }
 }
 
@@ -143,30 +148,33 @@ fn holder_that_was_stopped_counts_once() {
 fn step_that_is_refused_for_another_reason_is_no_interruption() {
     let mut lease = with(&[drain(4_000)]);
     let without_token = StepRequest { has_token: false, ..request_for(1) };
-    assert_eq!(lease.begin_step(0, without_token, at(1), at(0)), Err(StepError::StopRequested));
+    assert_eq!(
+        lease.admit_step(0, StepKind::Short, without_token, at(1), at(0)),
+        Err(StepError::StopRequested)
+    );
 
     let _ = lease.handle(Event::Lose(LostReason::Missing), at(0));
     assert_eq!(step(&mut lease, 3_000, 4_000), Err(StepError::Lost(LostReason::Missing)));
-    assert!(!lease.take_interruption(0));
+    assert!(!count_interruption(&mut lease, 0));
 }
 
 #[test]
 fn cancellation_for_an_outage_is_no_interruption() {
-    let mut lease = with(&[drain(60_000), Report::CleanUp(SECOND)]);
+    let mut lease = with(&[drain(60_000), WorkEvent::CleanUp(SECOND)]);
     let _ = lease.handle(Event::Supervise, at(VALID - 1));
 
-    assert!(!lease.take_interruption(0));
+    assert!(!count_interruption(&mut lease, 0));
 }
 
 #[test]
 fn request_to_stop_for_an_outage_counts_as_a_warning_of_the_risk() {
-    let at_risk = Report::Told { reason: StopReason::AtRisk, is_own_future: true };
-    assert_eq!(with(&[at_risk]).work(0), with(&[Report::ToldOfRisk]).work(0));
+    let at_risk = WorkEvent::Told { reason: StopReason::AtRisk, is_own_future: true };
+    assert_eq!(with(&[at_risk]).work(0), with(&[WorkEvent::TOLD_OF_RISK]).work(0));
 }
 
 #[test]
 fn leader_counts_only_if_a_shutdown_cancels_its_clean_up() {
-    let clean_up = Report::CleanUp(SECOND);
+    let clean_up = WorkEvent::CleanUp(SECOND);
     let cases = [
         (&[drain(6_000), told(true)][..], true),
         (&[drain(6_000), clean_up], true),
@@ -176,9 +184,9 @@ fn leader_counts_only_if_a_shutdown_cancels_its_clean_up() {
     for (reports, counts) in cases {
         let mut lease = leader(reports);
         assert!(step(&mut lease, 4_000, 7_000).is_err());
-        assert!(!lease.take_interruption(0));
+        assert!(!count_interruption(&mut lease, 0));
 
         let _ = lease.handle(Event::Supervise, at(5_000));
-        assert_eq!(lease.take_interruption(0), counts, "{reports:?}");
+        assert_eq!(count_interruption(&mut lease, 0), counts, "{reports:?}");
     }
 }

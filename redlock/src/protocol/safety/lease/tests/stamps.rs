@@ -20,7 +20,7 @@ fn after_long_round(terms: Terms, longest: u64) -> (LeaseMachine, Option<StampKi
     assert_eq!(lease.begin_wait(0, request_for(longest), Ttl::MAX, DriftFactor::DEFAULT, at(0)), Ok(()));
 
     let kind = next_kind(&mut lease, 0);
-    lease.end_wait();
+    let _ = lease.handle(Event::EndWait, at(0));
     (lease, kind)
 }
 
@@ -46,7 +46,7 @@ fn stamp_has_the_times_of_its_request_and_the_tokens_of_its_holder() {
     };
     assert_eq!(first_stamp(terms), Some(expected));
 
-    let mut lease = after(terms, &[Event::Offer { hold: 0 }, Event::Begin(terms), Event::Deliver]);
+    let mut lease = after(terms, &[end_beside_waiter(0), Event::Begin(terms), Event::Deliver]);
     assert_eq!(renew(&mut lease, 0).stamp, Some(Stamp { tokens: 2, ..expected }));
 }
 
@@ -59,8 +59,7 @@ fn stamp_bounds_a_validity_that_no_reader_could_guess() {
     }
 
     let delayed = Terms { takeover_delay: SECOND, ..PLAIN };
-    let mut lease =
-        after(Terms { ttl: MINUTE, ..delayed }, &[Event::Offer { hold: 0 }, Event::Begin(delayed)]);
+    let mut lease = after(Terms { ttl: MINUTE, ..delayed }, &[end_beside_waiter(0), Event::Begin(delayed)]);
     assert!(renew(&mut lease, 0).stamp.unwrap().max_validity > 59 * SECOND);
 }
 
@@ -78,11 +77,11 @@ fn stamp_names_an_abandoned_step_once_the_hold_has_ended() {
     let mut lease = after(PLAIN, &[Event::AbandonStep(5 * SECOND)]);
     assert_eq!(next_kind(&mut lease, 0), None);
 
-    let _ = lease.handle(Event::DelayRelease, at(0));
+    let _ = lease.handle(END_GUARD, at(0));
     assert_eq!(next_kind(&mut lease, 0), Some(StampKind::AbandonedStep));
 
     let mut within_margin = delivered(PLAIN);
-    let _ = within_margin.handle(Event::DelayRelease, at(MARGIN));
+    let _ = within_margin.handle(END_GUARD, at(MARGIN));
     assert!(within_margin.is_delaying() && !within_margin.waits_for_dropped_step());
 }
 

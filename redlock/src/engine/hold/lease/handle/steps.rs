@@ -2,20 +2,25 @@
 
 use std::sync::Arc;
 
-use super::Hold;
+use super::HoldHandle;
 use crate::id::Instant;
-use crate::protocol::safety::lease::{LeaseMachine, StepRequest};
+use crate::protocol::safety::lease::{Event, LeaseMachine, StepKind, StepRequest};
 use crate::protocol::safety::stop::Check;
 use crate::protocol::{LostReason, StepError};
 
 /// A long step that has not begun yet. While this exists, the renewals keep the keys for its time.
 /// The step's work token must outlive it.
-pub(crate) struct WaitingStep<'a>(&'a Hold);
+pub(crate) struct WaitingStep<'a>(&'a HoldHandle);
 
-impl Hold {
-    /// Admits a step that ends at `stated_end`. It is live until `Report::StepEnded`.
-    pub(crate) fn begin_step(&self, request: StepRequest, stated_end: Instant) -> Result<(), StepError> {
-        self.decide(|machine, now| machine.begin_step(self.number, request, stated_end, now))
+impl HoldHandle {
+    /// Admits a step that ends at `stated_end`. It is live until a `WorkEvent` ends it.
+    pub(crate) fn admit_step(
+        &self,
+        kind: StepKind,
+        request: StepRequest,
+        stated_end: Instant,
+    ) -> Result<(), StepError> {
+        self.decide(|machine, now| machine.admit_step(self.number, kind, request, stated_end, now))
     }
 
     /// Lets a long step wait, unless it is refused at once.
@@ -31,24 +36,11 @@ impl Hold {
         Ok(WaitingStep(self))
     }
 
-    /// As [`begin_step`](Self::begin_step), for a long step that is waiting.
-    pub(crate) fn begin_long_step(&self, request: StepRequest, stated_end: Instant) -> Result<(), StepError> {
-        self.decide(|machine, now| machine.begin_long_step(self.number, request, stated_end, now))
-    }
-
-    /// Admits a step that the work of this hold takes on another lock. It is live until
-    /// `Report::InnerStepEnded`.
-    pub(crate) fn begin_inner_step(
-        &self,
-        request: StepRequest,
-        stated_end: Instant,
-    ) -> Result<(), StepError> {
-        self.decide(|machine, now| machine.begin_inner_step(self.number, request, stated_end, now))
-    }
-
     /// Records that another lock has refused a step to the work of this hold.
     pub(crate) fn refuse_inner_step(&self, error: &StepError) {
-        self.with_machine(|machine, _| machine.refuse_inner_step(self.number, error));
+        if !self.lease.is_forked() {
+            self.lease.inner().machine.refuse_inner_step(self.number, error);
+        }
     }
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {
@@ -59,7 +51,12 @@ impl Hold {
         &self,
         decide: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), StepError>,
     ) -> Result<(), StepError> {
-        self.with_machine(decide).unwrap_or(Err(StepError::Lost(LostReason::Forked)))
+        if self.lease.is_forked() {
+            return Err(StepError::Lost(LostReason::Forked));
+        }
+
+        let mut inner = self.lease.inner();
+        decide(&mut inner.machine, self.lease.now())
     }
 }
 
@@ -69,7 +66,7 @@ impl WaitingStep<'_> {
     /// The scheduler sends the renewal, and repeats it after a failure. So a caller that is not
     /// polled cannot delay the other steps, and many steps add no load to nodes that struggle.
     pub(crate) async fn renewed(&self, request: StepRequest) {
-        let Hold { lease, number, .. } = self.0;
+        let HoldHandle { lease, number, .. } = self.0;
 
         let (rounds, needs_round) = lease
             .inspect(|machine, now| (machine.cover_rounds(), machine.needs_round(*number, request, now)));
@@ -89,6 +86,6 @@ impl WaitingStep<'_> {
 
 impl Drop for WaitingStep<'_> {
     fn drop(&mut self) {
-        self.0.with_machine(|machine, _| machine.end_wait());
+        self.0.handle(Event::EndWait);
     }
 }

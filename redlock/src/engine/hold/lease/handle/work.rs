@@ -5,52 +5,40 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::Hold;
+use super::HoldHandle;
+use crate::engine::hold::schedule::Entry;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, LeaseMachine, Outcome};
-use crate::protocol::safety::stop::{Check, Cutoff, Grace, Heartbeats, Report, WorkState};
+use crate::protocol::safety::stop::{Check, Cutoff, Grace, Heartbeats, WorkEvent, WorkState};
 use crate::protocol::{LostReason, StopReason};
 use crate::telemetry::log;
 
-impl Hold {
-    /// Passes the machine and the current time to `update`. Returns `None` in a forked child, which
-    /// must avoid the mutex, because one of the parent's threads may have held it during the fork.
-    pub(super) fn with_machine<T>(&self, update: impl FnOnce(&mut LeaseMachine, Instant) -> T) -> Option<T> {
-        if self.lease.is_forked() {
-            return None;
-        }
-
-        let mut inner = self.lease.inner();
-        Some(update(&mut inner.machine, self.lease.now()))
-    }
-
+impl HoldHandle {
     /// Reads the state of the work. A forked child finds nothing in it.
     pub(crate) fn work<T>(&self, read: impl Fn(&WorkState, Instant) -> T) -> T {
-        let result = self.with_machine(|machine, now| read(machine.work(self.number), now));
+        let result = self.lease.inspect_unless_forked(|machine, now| read(machine.work(self.number), now));
         result.unwrap_or_else(|| read(&WorkState::NEW, self.lease.now()))
     }
 
-    /// Records a fact about the work, and wakes the watchers if it can end their wait.
-    pub(crate) fn report(&self, report: Report) {
-        let can_end_wait = self.with_machine(|machine, now| {
-            machine.report(self.number, report, now);
-            match report {
-                Report::Leads | Report::CleanUp(_) | Report::ToldOfRisk | Report::Told { .. } => false,
-                // These are frequent, and matter only once the work is asked to stop.
-                Report::Heartbeat | Report::StepEnded(_) | Report::InnerStepEnded(_) => {
-                    matches!(machine.stop_request(self.number, now), Check::Done(_))
-                }
-                _ => true,
-            }
-        });
+    /// Passes an event of the work to the machine, and wakes the watchers if it can end their wait.
+    pub(crate) fn report(&self, event: WorkEvent) {
+        self.handle(Event::Work { hold: self.number, event });
 
-        if can_end_wait == Some(true) {
-            self.notify_watchers();
+        let can_end_wait = match event {
+            WorkEvent::Leads | WorkEvent::CleanUp(_) | WorkEvent::Told { .. } => false,
+            // These are frequent, and matter only once the work is asked to stop.
+            WorkEvent::Heartbeat | WorkEvent::StepEnded(_) | WorkEvent::InnerStepEnded(_) => {
+                self.stop_request().is_some()
+            }
+            _ => true,
+        };
+        if can_end_wait && !self.lease.is_forked() {
+            self.lease.notify_watchers();
         }
     }
 
     fn check_stop_request(&self) -> Check<StopReason> {
-        let check = self.with_machine(|machine, now| machine.stop_request(self.number, now));
+        let check = self.lease.inspect_unless_forked(|machine, now| machine.stop_request(self.number, now));
         check.unwrap_or(Check::Done(StopReason::Lost(LostReason::Forked)))
     }
 
@@ -89,13 +77,10 @@ impl Hold {
     }
 
     fn supervise(&self) -> Check<Cutoff> {
-        if !self.lease.is_forked()
-            && let Outcome::Supervised(check) = self.lease.handle(Event::Supervise)
-        {
-            return check;
+        match self.handle(Event::Supervise) {
+            Outcome::Supervised(check) => check,
+            _ => Check::Done(Cutoff::Fault(LostReason::Forked)),
         }
-
-        Check::Done(Cutoff::Fault(LostReason::Forked))
     }
 
     /// Completes when the leader's grace has passed.
@@ -127,7 +112,7 @@ impl Hold {
     /// Whether the hold is being left to expire because of its work, so that not even an explicit
     /// extension may prolong it.
     pub(super) fn is_left_to_expire(&self) -> bool {
-        let is_frozen = self.lease.is_renewal_frozen();
+        let is_frozen = self.lease.renewal.get().is_some_and(Entry::is_frozen);
         self.lease.inspect(|machine, now| match machine.outlasted_grace(now) {
             Some(Grace::Chosen(_)) => true,
             // The default grace leaves the limit to the timeout of a shutdown.
@@ -136,19 +121,15 @@ impl Hold {
         })
     }
 
-    /// The validity that is left, if that is no more than the stop margin.
-    pub(crate) fn left_of_margin(&self) -> Option<Duration> {
-        let validity = self.with_machine(|machine, now| machine.validity(self.number, now))?;
-        (validity.is_within_margin() && self.state().held().is_ok()).then_some(validity.remaining())
-    }
-
     pub(crate) fn stop_margin(&self) -> Duration {
-        self.with_machine(|machine, now| machine.validity(self.number, now).stop_margin).unwrap_or_default()
+        self.lease
+            .inspect_unless_forked(|machine, now| machine.validity(self.number, now).stop_margin)
+            .unwrap_or_default()
     }
 
     /// Counts the work in the report of a shutdown, if that has just interrupted it.
     pub(crate) fn count_interruption(&self) {
-        if self.with_machine(|machine, _| machine.take_interruption(self.number)) == Some(true) {
+        if self.handle(Event::CountInterruption { hold: self.number }) == Outcome::Done {
             self.lease.driver.interrupted.fetch_add(1, Ordering::SeqCst);
         }
     }

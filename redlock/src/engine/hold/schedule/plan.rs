@@ -23,17 +23,17 @@ pub(crate) struct RenewalTicket {
 
 /// When a renewal is due, and how long it can wait.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Times {
-    pub(super) due: Instant,
+pub(crate) struct Times {
+    pub(crate) due: Instant,
     /// After this time the renewal takes precedence.
-    pub(super) urgent: Instant,
+    pub(crate) urgent: Instant,
     /// When the lock is lost, unless it is renewed before.
-    pub(super) end: Instant,
+    pub(crate) end: Instant,
 }
 
 /// Everything that is renewed.
 #[derive(Debug)]
-pub(super) struct Plan<T> {
+pub(crate) struct Plan<T> {
     slots: Slab<Slot<T>>,
     /// The number of entries that were ever added.
     added: u64,
@@ -79,7 +79,7 @@ impl<T> Default for Plan<T> {
 
 impl<T> Plan<T> {
     /// Adds an entry, and schedules its first renewal.
-    pub(super) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
+    pub(crate) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
         self.added += 1;
         let serial = self.added;
         let index = self.slots.insert(Slot {
@@ -97,7 +97,7 @@ impl<T> Plan<T> {
     }
 
     /// The entry of a ticket. `None` if it was removed, even if another entry has its index now.
-    pub(super) fn get(&self, ticket: RenewalTicket) -> Option<&T> {
+    pub(crate) fn get(&self, ticket: RenewalTicket) -> Option<&T> {
         let slot = self.slots.get(ticket.index)?;
         if slot.serial != ticket.serial {
             return None;
@@ -107,7 +107,7 @@ impl<T> Plan<T> {
     }
 
     /// Removes an entry. `None` if it was removed before.
-    pub(super) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
+    pub(crate) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
         // Check the ticket first, so that an old one cannot remove a newer entry with the same
         // index.
         self.get(ticket)?;
@@ -118,7 +118,7 @@ impl<T> Plan<T> {
 
     /// Schedules the entry's next renewal, replacing any that was already scheduled. Returns
     /// `false` if the entry was removed.
-    pub(super) fn schedule(&mut self, ticket: RenewalTicket, mut times: Times) -> bool {
+    pub(crate) fn schedule(&mut self, ticket: RenewalTicket, mut times: Times) -> bool {
         if self.get(ticket).is_none() {
             return false;
         }
@@ -138,7 +138,7 @@ impl<T> Plan<T> {
 
     /// Makes every entry due now. An entry that is currently being renewed is due again as soon as
     /// that renewal ends.
-    pub(super) fn hasten(&mut self, now: Instant) {
+    pub(crate) fn hasten(&mut self, now: Instant) {
         for (_, slot) in &mut self.slots {
             slot.hastened = Some(now);
         }
@@ -148,7 +148,7 @@ impl<T> Plan<T> {
     }
 
     /// As [`hasten`](Self::hasten), for one entry.
-    pub(super) fn hasten_one(&mut self, ticket: RenewalTicket, now: Instant) {
+    pub(crate) fn hasten_one(&mut self, ticket: RenewalTicket, now: Instant) {
         if self.get(ticket).is_none() {
             return;
         }
@@ -163,7 +163,7 @@ impl<T> Plan<T> {
 
     /// Allows [`hasten_retries`](Self::hasten_retries) to retry this entry's failed renewal early.
     /// Does nothing if that renewal was itself an early retry.
-    pub(super) fn allow_early_retry(&mut self, ticket: RenewalTicket) {
+    pub(crate) fn allow_early_retry(&mut self, ticket: RenewalTicket) {
         if self.get(ticket).is_none() {
             return;
         }
@@ -175,7 +175,7 @@ impl<T> Plan<T> {
     }
 
     /// Ends the pause of each entry that may retry early.
-    pub(super) fn hasten_retries(&mut self) {
+    pub(crate) fn hasten_retries(&mut self) {
         let mut indices = Vec::new();
         for (index, slot) in &mut self.slots {
             if slot.early_retry == EarlyRetry::Allowed && slot.at.is_some() {
@@ -212,7 +212,7 @@ impl<T> Plan<T> {
     }
 
     /// Moves all entries that are due to the backlog.
-    pub(super) fn fall_due(&mut self, now: Instant) {
+    pub(crate) fn fall_due(&mut self, now: Instant) {
         while let Some(first) = self.times.first_entry() {
             if *first.key() > now {
                 return;
@@ -229,7 +229,7 @@ impl<T> Plan<T> {
 
     /// Takes the entry that expires first from the backlog. `must_wait` is told whether that entry
     /// is urgent, and can return `true` to leave it there.
-    pub(super) fn take_due(
+    pub(crate) fn take_due(
         &mut self,
         now: Instant,
         must_wait: impl FnOnce(bool) -> bool,
@@ -264,20 +264,20 @@ impl<T> Plan<T> {
         }
     }
 
-    pub(super) fn has_backlog(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty()
     }
 
     /// When the next entry is due, not counting the backlog.
-    pub(super) fn next_time(&self) -> Option<Instant> {
+    pub(crate) fn next_time(&self) -> Option<Instant> {
         self.times.first_key_value().map(|(&due, _)| due)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().map(|(_, slot)| &slot.value)
     }
 }
@@ -285,7 +285,7 @@ impl<T> Plan<T> {
 /// Rounds points in time down to a grid. Renewals that are due at about the same time then share
 /// one wake-up, and a node can process their requests together.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Grid {
+pub(crate) struct Grid {
     /// The offset of the grid. It is random, so that the clients of a machine do not renew in step.
     phase: u64,
 }
@@ -296,13 +296,13 @@ impl Grid {
     /// A TTL spans at least this many points, so that no renewal comes much too early.
     const MIN_POINTS_PER_TTL: u64 = 64;
 
-    pub(super) fn new(random: u64) -> Self {
+    pub(crate) fn new(random: u64) -> Self {
         Self { phase: random % Self::MAX_SPACING_NANOS }
     }
 
     /// The last point of the grid at or before `at`. The spacing depends on the TTL, and the points
     /// of a coarser grid are a subset of those of a finer one.
-    pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
+    pub(crate) fn before(self, at: Instant, ttl: Duration) -> Instant {
         // Round the spacing down to a power of two, so that the grids for different TTLs share
         // their points.
         let max_spacing = (nanos(ttl) / Self::MIN_POINTS_PER_TTL).clamp(1, Self::MAX_SPACING_NANOS);

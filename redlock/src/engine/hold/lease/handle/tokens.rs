@@ -1,16 +1,15 @@
-//! Issues the work tokens of a hold. The lease's mutex resolves races between taking a token and
-//! dropping the guard.
+//! Issues the work tokens of a hold, and ends its guard. The lease's mutex resolves races between
+//! the two.
 
 use std::sync::{Arc, Weak};
 
-use super::{Hold, Lease};
+use super::HoldHandle;
 use crate::engine::hold::work::Work;
 use crate::id::Instant;
-use crate::protocol::safety::lease::Event;
-use crate::protocol::safety::stop::Report;
+use crate::protocol::safety::lease::{Disposal, Event, GuardEnd, Outcome};
 
 #[derive(Debug, Default)]
-pub(super) struct Tokens {
+pub(in crate::engine::hold::lease) struct Tokens {
     /// Shared by the work tokens of the current hold. The lease is not handed off while any of them
     /// exists.
     work: Weak<Work>,
@@ -18,32 +17,7 @@ pub(super) struct Tokens {
     ended_guards: usize,
 }
 
-impl Tokens {
-    fn exist(&self) -> bool {
-        self.work.strong_count() > 0
-    }
-}
-
-impl Lease {
-    /// Whether the current hold has any work tokens.
-    pub(crate) fn has_work(&self) -> bool {
-        self.inner().tokens.exist()
-    }
-
-    /// Completes when `condition` holds. It is checked now, and after every change.
-    pub(super) async fn until_true(&self, condition: impl Fn() -> bool) {
-        loop {
-            // Subscribe before checking, so that a change in between is not missed.
-            let changed = self.changed.notified();
-            if condition() {
-                return;
-            }
-            changed.await;
-        }
-    }
-}
-
-impl Hold {
+impl HoldHandle {
     /// Returns a work token, unless the hold has ended, its release is about to begin, or its
     /// leader has stalled or outlasted its grace.
     pub(crate) fn begin_work(&self) -> Option<Arc<Work>> {
@@ -67,18 +41,41 @@ impl Hold {
         Some(work)
     }
 
-    /// Records that the guard has ended, and returns any work that is still running. If there is
-    /// none, new work tokens are refused from now on.
-    pub(crate) fn end_guard(&self) -> Option<Arc<Work>> {
+    /// Returns the work that is still running when the guard ends. If there is none, new work
+    /// tokens are refused from now on. The result counts as a token.
+    pub(crate) fn close_tokens(&self) -> Option<Arc<Work>> {
         let mut inner = self.lease.inner();
-        inner.tokens.ended_guards = self.number + 1;
-        let work = inner.tokens.work.upgrade()?;
-        drop(inner);
 
-        // The lease cannot be handed off meanwhile, because `work` counts as a token.
-        self.lease.handle(Event::EndWork { has_failed: false });
-        self.report(Report::LeftToTokens);
-        Some(work)
+        // After a handoff, the tokens are those of the next holder.
+        if self.number != inner.machine.hold() {
+            return None;
+        }
+
+        inner.tokens.ended_guards = self.number + 1;
+        inner.tokens.work.upgrade()
+    }
+
+    /// Lets the machine decide what becomes of the lease. Call
+    /// [`close_tokens`](Self::close_tokens) first, and keep its result during this call.
+    pub(crate) fn end_guard(&self, end: GuardEnd) -> Disposal {
+        let lease = &self.lease;
+        let end = GuardEnd { hold: self.number, ..end };
+        let Outcome::Disposed(disposal) = lease.handle(Event::EndGuard(end)) else {
+            return Disposal::Release;
+        };
+
+        if matches!(disposal, Disposal::KeepForWork | Disposal::ReleaseAt(_)) {
+            lease.notify_watchers();
+        }
+
+        // Store the reason for a delay now, because waiters would take the lock for one with a live
+        // holder.
+        if matches!(disposal, Disposal::ReleaseAt(_))
+            && lease.inspect(|machine, _| machine.waits_for_dropped_step())
+        {
+            lease.renew_now();
+        }
+        disposal
     }
 
     pub(super) fn has_guard_ended(&self) -> bool {
@@ -94,7 +91,7 @@ impl Hold {
     /// Whether this hold has any work tokens.
     pub(crate) fn has_work(&self) -> bool {
         let inner = self.lease.inner();
-        self.number == inner.machine.hold() && inner.tokens.exist()
+        self.number == inner.machine.hold() && inner.tokens.work.strong_count() > 0
     }
 
     /// Completes when all work tokens of this hold have been dropped.

@@ -1,10 +1,11 @@
 //! Logs an acquire or an extension, with the replies that have decided it.
 
-use super::acquire::acquire_vote;
-use super::subscription::{Replies, Topic};
-use super::{Lease, LockState};
+use super::LeaseLog;
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::fleet::round_log::{NO_REPLY_YET, RoundSummary};
+use crate::engine::hold::lease::LockState;
+use crate::engine::hold::lease::failure::acquire_vote;
+use crate::engine::hold::lease::subscribers::{Replies, Topic};
 use crate::id::Instant;
 use crate::node::{LockMode, Refusal, RefusalReason};
 use crate::protocol::safety::session::Conclusion;
@@ -12,25 +13,25 @@ use crate::protocol::{RoundFailure, classify_failure};
 use crate::telemetry::log::Route;
 use crate::telemetry::rounded;
 
-impl Lease {
+impl LeaseLog<'_> {
     /// Logs a round. `conclusion` is `None` if it was cancelled.
     #[cold]
-    pub(super) fn log_votes(
-        &self,
+    pub(in crate::engine::hold::lease) fn votes(
+        self,
         topic: Topic,
         started: Instant,
         conclusion: Option<Conclusion>,
         replies: &Replies,
     ) {
         let operation = match topic {
-            Topic::Acquire(_) if self.mode == LockMode::Shared => "acquire shared",
+            Topic::Acquire(_) if self.lease.mode == LockMode::Shared => "acquire shared",
             Topic::Acquire(_) => "acquire",
             Topic::Extend(_) => "extend",
-            // A release goes on without its caller, so `follow_up_log` logs it.
+            // A release goes on without its caller, so `follow_ups` logs it.
             Topic::Release => return,
         };
 
-        let nodes = self.driver.nodes().len();
+        let nodes = self.lease.driver.nodes().len();
         let is_extension = matches!(topic, Topic::Extend(_));
         let verdict = match conclusion {
             None => "cancelled",
@@ -48,15 +49,15 @@ impl Lease {
             Some(_) | None => Route::Queued,
         };
 
-        let round = RoundSummary { lock: Some(&self.name), operation, verdict, started, route };
-        self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
+        let round = RoundSummary { lock: Some(&self.lease.name), operation, verdict, started, route };
+        self.lease.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
     }
 
     /// Formats one vote. It does not use `Driver::report`, which also records clock readings.
     /// Whether a clock is trusted must not depend on the log level.
-    fn describe_vote(&self, node: usize, mut vote: NodeVote) -> String {
-        if let Some(restart_guard) = &self.driver.restart_guard {
-            vote = restart_guard.explain(node, &self.driver.nodes()[node].address().into(), vote);
+    fn describe_vote(self, node: usize, mut vote: NodeVote) -> String {
+        if let Some(restart_guard) = &self.lease.driver.restart_guard {
+            vote = restart_guard.explain(node, &self.lease.driver.nodes()[node].address().into(), vote);
         }
 
         match vote {
@@ -67,8 +68,8 @@ impl Lease {
         }
     }
 
-    fn describe_refusal(&self, refusal: &Refusal) -> String {
-        if refusal.owner.is_some_and(|holder| holder.token() == Some(self.owner.tombstone())) {
+    fn describe_refusal(self, refusal: &Refusal) -> String {
+        if refusal.owner.is_some_and(|holder| holder.token() == Some(self.lease.owner.tombstone())) {
             return "revoked".to_owned();
         }
 
@@ -81,13 +82,13 @@ impl Lease {
     }
 
     /// The cause of a failed acquire, as the log words it.
-    fn acquire_failure(&self, votes: &[NodeVote]) -> &'static str {
+    fn acquire_failure(self, votes: &[NodeVote]) -> &'static str {
         if self.has_quorum(votes) {
             return "too late";
         }
 
         let votes: Vec<_> = votes.iter().map(acquire_vote).collect();
-        match classify_failure(&votes, self.driver.quorum) {
+        match classify_failure(&votes, self.lease.driver.quorum) {
             // Report both as busy. A round that is decided early sees only some of a holder's keys,
             // which looks like a split vote.
             RoundFailure::Held { .. } | RoundFailure::Split => "busy",
@@ -97,8 +98,8 @@ impl Lease {
     }
 
     /// The cause of a failed extension, as the log words it.
-    fn extension_failure(&self, votes: &[NodeVote]) -> &'static str {
-        match self.state() {
+    fn extension_failure(self, votes: &[NodeVote]) -> &'static str {
+        match self.lease.state() {
             LockState::Released => "cancelled",
             _ if self.has_quorum(votes) => "too late",
             LockState::Lost(_) => "lost",
@@ -106,8 +107,8 @@ impl Lease {
         }
     }
 
-    fn has_quorum(&self, votes: &[NodeVote]) -> bool {
+    fn has_quorum(self, votes: &[NodeVote]) -> bool {
         let grants = votes.iter().filter(|vote| **vote == NodeVote::Granted);
-        grants.count() >= self.driver.quorum.size()
+        grants.count() >= self.lease.driver.quorum.size()
     }
 }

@@ -1,23 +1,30 @@
 //! A hold is the part of a lease's life that belongs to one holder. The holder's guard and all
-//! views of that guard read their state from it.
+//! views of that guard reach the lease through a handle to their hold.
 //!
 //! A hold ends when it is handed off, released or lost. Later changes of the lease do not affect
 //! it.
+
+mod leftovers;
+mod steps;
+mod tokens;
+mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::descriptions::describe_first_holder;
 use super::{Check, HoldOptions, Inner, Lease, LockState};
 use crate::engine::hold::error::ExtendError;
 use crate::id::{FencingToken, Instant, Ttl};
-use crate::protocol::safety::lease::{Event, LeaseMachine, Length, Outcome, State};
+use crate::protocol::safety::lease::{Event, Length, Outcome, Standing, State};
 use crate::protocol::{LostReason, RequestKind};
 use crate::telemetry::log;
+pub(super) use tokens::Tokens;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Hold {
+pub(crate) struct HoldHandle {
     pub(crate) lease: Arc<Lease>,
     /// The number of earlier holds of this lease.
     pub(super) number: usize,
@@ -28,13 +35,13 @@ pub(crate) struct Hold {
 
 impl Lease {
     /// The current hold.
-    pub(crate) fn hold(self: &Arc<Self>) -> Hold {
+    pub(crate) fn hold(self: &Arc<Self>) -> HoldHandle {
         self.hold_of(&self.inner())
     }
 
-    fn hold_of(self: &Arc<Self>, inner: &Inner) -> Hold {
+    fn hold_of(self: &Arc<Self>, inner: &Inner) -> HoldHandle {
         let machine = &inner.machine;
-        Hold {
+        HoldHandle {
             lease: Arc::clone(self),
             number: machine.hold(),
             token: machine.token(),
@@ -45,7 +52,7 @@ impl Lease {
 
     /// The hold that began with the grant, or `None` if the lease is still waiting for
     /// [`begin`](Self::begin).
-    pub(crate) fn first_hold(self: &Arc<Self>) -> Option<Hold> {
+    pub(crate) fn first_hold(self: &Arc<Self>) -> Option<HoldHandle> {
         let inner = self.inner();
         if inner.machine.state() == State::Offered {
             return None;
@@ -57,15 +64,8 @@ impl Lease {
     /// Begins the next hold of an offered lease. Extends the lease first if too little of its
     /// validity is left. Returns `None` if the lease cannot serve this caller, for example because
     /// it is lost.
-    pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<Hold> {
-        let has_new_text = self.describe_first_holder(options);
-        if has_new_text {
-            // Store the description by extending the lease. Ask for only half a TTL: the keys
-            // usually have more than that left, so their expiry does not change and waiters are not
-            // woken. If the extension fails, the next renewal stores the description.
-            self.earlier_descriptions_sent().await;
-            let _ = self.extend(Length::HalfTtl, RequestKind::FollowUp).await;
-        }
+    pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<HoldHandle> {
+        describe_first_holder(self, options).await;
 
         match self.try_begin(options) {
             Ok(hold) => Some(hold),
@@ -80,7 +80,7 @@ impl Lease {
     }
 
     /// Begins the next hold without a request, or returns the machine's refusal.
-    fn try_begin(self: &Arc<Self>, options: &HoldOptions) -> Result<Hold, Outcome> {
+    fn try_begin(self: &Arc<Self>, options: &HoldOptions) -> Result<HoldHandle, Outcome> {
         let info = options.info.now(&*self.driver.env);
         self.handle_with(Event::Begin(options.terms), |inner, outcome| {
             if outcome != Outcome::Done {
@@ -91,24 +91,24 @@ impl Lease {
             Ok(self.hold_of(inner))
         })
     }
-
-    /// Stores the caller's description if the caller is the lease's first holder. Another waiter
-    /// may have acquired the lease on its behalf, with a different description. Returns whether the
-    /// description changed.
-    fn describe_first_holder(&self, options: &HoldOptions) -> bool {
-        let mut inner = self.inner();
-        // A handoff should not cost a request, so a later holder's description is sent with the
-        // next extension.
-        if inner.machine.hold() > 0 || inner.info.text == options.info.text {
-            return false;
-        }
-
-        inner.info.text.clone_from(&options.info.text);
-        true
-    }
 }
 
-impl Hold {
+impl HoldHandle {
+    /// Passes an event to the lease. A forked child does nothing, because the lease belongs to its
+    /// parent.
+    pub(crate) fn handle(&self, event: Event) -> Outcome {
+        if self.lease.is_forked() {
+            return Outcome::Refused;
+        }
+
+        self.lease.handle(event)
+    }
+
+    /// Releases the lease whatever its safeguards, because no work will ever begin under it.
+    pub(crate) fn abandon(&self) {
+        self.handle(Event::Abandon);
+    }
+
     /// The end of this hold's validity. It stays the same once the hold has ended.
     pub(crate) fn valid_until(&self) -> Instant {
         // Avoid the mutex in a forked child, because one of the parent's threads may have held it
@@ -118,6 +118,11 @@ impl Hold {
         }
 
         self.lease.inner().machine.valid_until(self.number)
+    }
+
+    /// How the renewals are going. `None` in a forked child.
+    pub(crate) fn standing(&self) -> Option<Standing> {
+        self.lease.inspect_unless_forked(|machine, now| machine.standing(self.number, now))
     }
 
     pub(crate) fn state(&self) -> LockState {
@@ -132,50 +137,8 @@ impl Hold {
             return None;
         }
 
-        let nodes = self.lease.inner().failed_renewal.clone()?;
+        let nodes = self.lease.inner().renewals.failure()?;
         Some(ExtendError::Failed { name: self.lease.name.clone(), nodes })
-    }
-
-    /// Ends this hold, so that a waiter can begin the next one.
-    pub(crate) fn offer(&self) -> Outcome {
-        self.lease.handle(Event::Offer { hold: self.number })
-    }
-
-    /// Releases the lease whatever its safeguards, because no work will ever begin under it.
-    pub(crate) fn abandon(&self) {
-        // After a fork the lease belongs to the parent.
-        if !self.lease.is_forked() {
-            self.lease.handle(Event::Abandon);
-        }
-    }
-
-    /// Records that a step of this length may still take effect. Call it while the step's work
-    /// token exists.
-    pub(crate) fn abandon_step(&self, longest: Duration) {
-        self.lease.handle(Event::AbandonStep(longest));
-    }
-
-    /// Ends this hold if an abandoned step or the stop margin delays its release, and returns the
-    /// time of that release.
-    pub(crate) fn delay_release(&self) -> Option<Instant> {
-        // Most holds need no delay, so avoid the cost of an event.
-        if self.lease.inspect(LeaseMachine::ends_plainly) {
-            return None;
-        }
-
-        let Outcome::Delayed(release_at) = self.lease.handle(Event::DelayRelease) else { return None };
-        self.notify_watchers();
-
-        // Store the reason now, because waiters would take the lock for one with a live holder.
-        if self.lease.inspect(|machine, _| machine.waits_for_dropped_step()) {
-            self.lease.renew_now();
-        }
-        Some(release_at)
-    }
-
-    /// Wakes the tasks that watch the lease, after a change that is no event of its own.
-    pub(crate) fn notify_watchers(&self) {
-        self.lease.changed.notify_waiters();
     }
 
     /// Extends the lease, and returns the end of its validity. Fails if this hold has already
@@ -205,7 +168,7 @@ impl Hold {
     }
 
     /// Fails if the hold has ended, or is being left to expire because its work has stalled.
-    fn may_extend(&self) -> Result<(), ExtendError> {
+    pub(super) fn may_extend(&self) -> Result<(), ExtendError> {
         self.state().held()?;
         if self.is_left_to_expire() {
             return Err(ExtendError::Lost(LostReason::Stalled));
@@ -233,27 +196,6 @@ impl Hold {
         match self.lease.handle(event) {
             Outcome::NeedsExtension => self.extend(Length::FullTtl).await.map(drop),
             _ => Ok(()),
-        }
-    }
-
-    /// Changes the holder's description on the nodes.
-    pub(crate) async fn describe(&self, text: Arc<str>) -> Result<(), ExtendError> {
-        self.may_extend()?;
-
-        self.set_text(text);
-        self.lease.earlier_descriptions_sent().await;
-
-        // Send the description with an extension. Half a TTL usually leaves the expiry unchanged,
-        // so waiters are not woken.
-        self.extend(Length::HalfTtl).await?;
-        Ok(())
-    }
-
-    /// Sets the text that the next extension sends, unless the lease was handed off meanwhile.
-    fn set_text(&self, text: Arc<str>) {
-        let mut inner = self.lease.inner();
-        if self.number == inner.machine.hold() {
-            inner.info = inner.info.with_text(text);
         }
     }
 

@@ -3,7 +3,7 @@
 //! Often nobody waits for them, so their replies are collected here and the round is logged when
 //! the last one arrives. This only happens if [`rounds::may_log`] is true.
 
-use super::Lease;
+use super::LeaseLog;
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary};
 use crate::id::Instant;
 use crate::node::{NodeError, RefusalReason, Reply};
@@ -13,9 +13,12 @@ use crate::protocol::{Quorum, ReleaseOutcome, Vote, VoteTally};
 use crate::telemetry::log::Route;
 use crate::telemetry::rounds;
 
-/// The rounds that still wait for a reply.
+/// The rounds that still wait for a reply. They are boxed, because few leases have any.
 #[derive(Debug, Default)]
-pub(super) struct FollowUps {
+pub(in crate::engine::hold::lease) struct FollowUps(Option<Box<OpenRounds>>);
+
+#[derive(Debug, Default)]
+struct OpenRounds {
     raise: Option<FollowUp>,
     release: Option<FollowUp>,
 }
@@ -55,16 +58,16 @@ enum NodeOutcome {
     Failed(NodeError),
 }
 
-impl Lease {
+impl LeaseLog<'_> {
     /// Records the requests that an event has caused. Call it before they are sent.
     #[inline]
-    pub(super) fn log_requests(&self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
+    pub(super) fn requests(self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
         if rounds::may_log() && !requests.is_empty() {
             self.record_requests(requests, change, now);
         }
     }
 
-    pub(super) fn log_raise_reply(&self, node: usize, reply: &Result<Reply, NodeError>) {
+    pub(in crate::engine::hold::lease) fn raise_reply(self, node: usize, reply: &Result<Reply, NodeError>) {
         if !rounds::may_log() {
             return;
         }
@@ -78,7 +81,12 @@ impl Lease {
     }
 
     #[inline]
-    pub(super) fn log_release_reply(&self, node: usize, reply: ReleaseReply, error: Option<&NodeError>) {
+    pub(in crate::engine::hold::lease) fn release_reply(
+        self,
+        node: usize,
+        reply: ReleaseReply,
+        error: Option<&NodeError>,
+    ) {
         if !rounds::may_log() {
             return;
         }
@@ -93,10 +101,10 @@ impl Lease {
 
     /// Marks the node of each request as pending, and opens a round if necessary.
     #[cold]
-    fn record_requests(&self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
+    fn record_requests(self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
         let was_held = matches!(change, Some(Change::Ended { lost: None, .. }));
-        let mut inner = self.inner();
-        let follow_ups = inner.follow_ups.get_or_insert_default();
+        let mut inner = self.lease.inner();
+        let follow_ups = inner.follow_ups.0.get_or_insert_default();
 
         for request in requests {
             let (operation, node) = match *request {
@@ -110,7 +118,7 @@ impl Lease {
             let round = follow_ups.slot(operation).get_or_insert_with(|| FollowUp {
                 operation,
                 started: now,
-                nodes: vec![NodeOutcome::NotSent; self.driver.quorum.nodes()],
+                nodes: vec![NodeOutcome::NotSent; self.lease.driver.quorum.nodes()],
             });
             round.nodes[node] = NodeOutcome::Pending;
         }
@@ -118,24 +126,24 @@ impl Lease {
 
     /// Records the outcome on one node, and logs the round once no reply is pending.
     #[cold]
-    fn record_outcome(&self, operation: Operation, node: usize, outcome: NodeOutcome) {
-        let mut inner = self.inner();
-        let finished = inner.follow_ups.as_mut().and_then(|open| open.record(operation, node, outcome));
+    fn record_outcome(self, operation: Operation, node: usize, outcome: NodeOutcome) {
+        let mut inner = self.lease.inner();
+        let finished = inner.follow_ups.0.as_mut().and_then(|open| open.record(operation, node, outcome));
         drop(inner);
         let Some(round) = finished else { return };
 
         let summary = RoundSummary {
-            lock: Some(&self.name),
+            lock: Some(&self.lease.name),
             operation: round.operation.label(),
-            verdict: round.verdict(self.driver.quorum),
+            verdict: round.verdict(self.lease.driver.quorum),
             started: round.started,
             route: Route::Queued,
         };
-        self.driver.log_round(summary, &|node| round.nodes[node].describe());
+        self.lease.driver.log_round(summary, &|node| round.nodes[node].describe());
     }
 }
 
-impl FollowUps {
+impl OpenRounds {
     fn slot(&mut self, operation: Operation) -> &mut Option<FollowUp> {
         match operation {
             Operation::Raise => &mut self.raise,

@@ -1,35 +1,19 @@
 //! Follows the keys that stay on the nodes after a hold has ended.
 
-use std::time::Duration;
-
-use super::{Check, Hold, Lease, LockState};
+use super::{Check, HoldHandle, LockState};
 use crate::id::Instant;
 
-impl Lease {
-    /// The coarsest unit in which a node counts TTLs.
-    fn granularity(&self) -> Duration {
-        let units = self.driver.nodes().iter().map(|node| node.abilities().ttl_granularity);
-        units.max().unwrap_or_default()
-    }
-}
-
-impl Hold {
+impl HoldHandle {
     /// If the hold has ended and its keys may still keep others out, the time by which they should
     /// be gone.
     pub(crate) fn kept_until(&self) -> Option<Instant> {
-        let lease = &self.lease;
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
-        // during the fork.
-        if lease.is_forked() {
-            return None;
-        }
+        let driver = &self.lease.driver;
+        let units = (0..driver.nodes().len()).map(|node| driver.abilities(node).ttl_granularity);
+        let granularity = units.max().unwrap_or_default();
 
-        let granularity = lease.granularity();
-        lease.inspect(|machine, now| {
-            machine
-                .keys_stay_until(self.number, lease.driver.drift, granularity, now)
-                .filter(|&end| now < end)
-        })
+        self.lease.inspect_unless_forked(|machine, now| {
+            machine.keys_stay_until(self.number, driver.drift, granularity, now).filter(|&end| now < end)
+        })?
     }
 
     /// Completes once [`kept_until`](Self::kept_until) is `None`.
