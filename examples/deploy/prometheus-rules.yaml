@@ -1,4 +1,4 @@
-# Alerts on the metrics of the library, which docs/monitoring.md lists.
+# Alerts on the metrics of the library, which redlock/src/manual/monitoring.md lists.
 # `promtool test rules prometheus-rules.test.yaml` tests them.
 #
 # The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/runbook.md says

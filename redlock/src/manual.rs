@@ -4,16 +4,16 @@
 //!
 //! | page | topic |
 //! |---|---|
-//! | `docs/guide.md` | recipes by task |
+//! | `docs/guide.md` | using the library, by task |
 //! | `docs/elections.md` | leader election |
-//! | `docs/shared-locks.md` | readers and writers |
 //! | `docs/fencing.md` | protecting data with fencing tokens |
 //! | `docs/guarantees.md` | the guarantees and their conditions |
-//! | `docs/choosing.md` | choosing a store |
+//! | `docs/stores.md` | choosing a store |
 //! | `docs/migrating.md` | replacing another Redis lock |
 //! | `docs/configuration.md` | settings, cargo features and permissions |
-//! | `docs/store-tables.md` | configuration tables for Sentinel and other single stores |
 //! | `docs/operations.md` | setting up and maintaining the servers |
+//! | `docs/runbook.md` | monitoring, alerts and errors |
+//! | `docs/upgrading.md` | moving to a new release |
 //!
 //! # Auditing
 //! `src/protocol/safety/` contains most of the rules that prevent two holders, as pure code without
@@ -25,9 +25,17 @@
 
 pub mod cancellation;
 pub mod errors;
+#[doc = include_str!("manual/hosting.md")]
+pub mod hosting {}
+#[doc = include_str!("manual/monitoring.md")]
+pub mod monitoring {}
 pub mod observability;
 pub mod other_libraries;
 pub mod platforms;
+#[doc = include_str!("manual/sentinel.md")]
+pub mod sentinel {}
+#[doc = include_str!("manual/store_tables.md")]
+pub mod store_tables {}
 pub mod stores;
 pub mod threads;
 pub mod waiting;

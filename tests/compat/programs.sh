@@ -33,25 +33,29 @@ rust_blocks() {
 # The released tests check that they contain each Rust block of most pages. This adds the blocks of
 # the other pages, which are only compiled.
 add_remaining_blocks() {
+    # The walkthrough is in docs/ or in examples/, depending on the release.
+    local sentinel=examples/sentinel.md
+    [ -e "$workspace/released/$sentinel" ] || sentinel=docs/sentinel.md
+
     {
         echo '#[allow(unused)] mod library_readme {' && rust_blocks redlock/README.md && echo '}'
         echo '#[allow(unused)] mod configuration {' && rust_blocks docs/configuration.md && echo '}'
         echo '#[allow(unused)] async fn sentinel(folder: std::path::PathBuf) -> anyhow::Result<()> {'
-        rust_blocks docs/sentinel.md && echo 'Ok(()) }'
+        rust_blocks $sentinel && echo 'Ok(()) }'
     } >>"$workspace/released/examples/tests/examples/main.rs"
 }
 
 # apply_break PATCH
 apply_break() {
     local sentence
-    sentence=$(sed -n '1s/^Changelog: *//p' "$1")
-    [ -n "$sentence" ] || fail "$1 must begin with \"Changelog: \" and a sentence of CHANGELOG.md"
-    [[ $(tr -s ' \n' ' ' <CHANGELOG.md) == *"$sentence"* ]] || fail "CHANGELOG.md lacks the sentence of $1: $sentence"
+    sentence=$(sed -n '1s/^Upgrading: *//p' "$1")
+    [ -n "$sentence" ] || fail "$1 must begin with \"Upgrading: \" and a sentence of docs/upgrading.md"
+    [[ $(tr -s ' \n' ' ' <docs/upgrading.md) == *"$sentence"* ]] || fail "docs/upgrading.md lacks the sentence of $1: $sentence"
 
     # The ceiling keeps git from finding our repository, in which it would skip these paths.
     GIT_CEILING_DIRECTORIES=$workspace git -C "$workspace/released" apply "$repository/$1" ||
         fail "$1 does not apply to $(released_version) and the patches before it"
-    echo "ok      the changelog has the intended break ${1##*/}"
+    echo "ok      docs/upgrading.md has the intended break ${1##*/}"
 }
 
 # Only the intermediate files are shared, so today's examples stay in their place.

@@ -31,7 +31,8 @@
 #   done
 #
 # A new password needs two such restarts, because the servers must first list both passwords.
-# docs/kubernetes.md has these steps, and those for a lost volume and for more or fewer servers.
+# examples/kubernetes.md has these steps, and those for a lost volume and for adding or removing a
+# server.
 #
 # Clients trust the volumes. Never repair, copy or restore one, and never switch the append only
 # file off: a lock could get two holders. Delete a damaged volume instead. docs/operations.md has
@@ -100,7 +101,7 @@ metadata:
   name: redlock-redis
   labels: {app.kubernetes.io/name: redlock-redis, app.kubernetes.io/part-of: redlock}
 spec:
-  # Never change this number alone. Follow docs/kubernetes.md, under "Adding or removing a node".
+  # Never change this number alone. Follow "Adding or removing a node" in examples/kubernetes.md.
   replicas: 5
   serviceName: redlock-redis
   podManagementPolicy: Parallel

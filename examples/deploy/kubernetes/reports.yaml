@@ -1,5 +1,5 @@
 # A service with three replicas, of which one works and two stand by. Its image is based on that of
-# redlock (see Dockerfile). docs/kubernetes.md describes its rollouts and alerts.
+# redlock (see Dockerfile). examples/kubernetes.md describes its rollouts and alerts.
 ---
 apiVersion: apps/v1
 kind: Deployment

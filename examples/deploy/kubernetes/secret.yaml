@@ -8,8 +8,8 @@ metadata:
   labels: {app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # Clients read this file for each new connection. To change it, follow docs/kubernetes.md, under
-  # "A new password".
+  # Clients read this file for each new connection. To change it, follow "A new password" in
+  # examples/kubernetes.md.
   password: CHANGE-ME
   etc.toml: |
     [lock.redlock]

@@ -203,9 +203,8 @@ async fn accepted_by_recipes(db: &mut Client, token: FencingToken) -> [bool; 3] 
 
 #[tokio::test]
 #[ignore = "second tier: needs much CPU time"]
-async fn runbook_recovers_postgres_after_tokens_have_fallen() {
-    let runbook = include_str!("../../../docs/runbook.md");
-    let entry = markdown::section(runbook, "The database rejects every token");
+async fn recipe_recovers_postgres_after_tokens_have_fallen() {
+    let entry = markdown::section(include_str!("../../recipes.md"), "Reset the stored tokens");
     let [end_sessions, reset] = markdown::blocks(entry, "sql").try_into().unwrap();
 
     let (server, [mut db]) = postgres().await;

@@ -1,5 +1,4 @@
-//! Runs every Rust block of `docs/guide.md`, `docs/elections.md`, `docs/migrating.md`,
-//! `docs/choosing.md` and `README.md`.
+//! Runs every Rust block of the README, of the pages about the library, and of `recipes.md`.
 
 use redlock_testkit::markdown;
 
@@ -27,6 +26,7 @@ mod without_server;
 const SOURCES: &str = concat!(
     include_str!("../../src/bin/first_leader.rs"),
     include_str!("../../src/bin/first_lock.rs"),
+    include_str!("../../src/bin/invoice.rs"),
     include_str!("../../../tests/outside/tests/faults.rs"),
     include_str!("guide/child_process.rs"),
     include_str!("guide/clean_up.rs"),
@@ -41,9 +41,9 @@ const SOURCES: &str = concat!(
     include_str!("guide/stampede.rs"),
     include_str!("guide/steps.rs"),
     include_str!("guide/without_server.rs"),
-    include_str!("guide/readme.rs"),
 );
 
+/// The blocks that are marked as `ignore` call other crates, and `tests/outside` runs them.
 #[test]
 fn every_rust_block_is_code_under_test() {
     let unindented = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
@@ -52,10 +52,11 @@ fn every_rust_block_is_code_under_test() {
         include_str!("../../../docs/guide.md"),
         include_str!("../../../docs/elections.md"),
         include_str!("../../../docs/migrating.md"),
-        include_str!("../../../docs/choosing.md"),
+        include_str!("../../../docs/stores.md"),
+        include_str!("../../recipes.md"),
         include_str!("../../../README.md"),
     ] {
-        let blocks = markdown::blocks(page, "rust");
+        let blocks = markdown::blocks(page, "rust\n");
         assert!(!blocks.is_empty());
         for code in blocks {
             assert!(sources.contains(&unindented(code)), "no test has this code:\n{code}");

@@ -96,7 +96,7 @@ impl Instance {
 
     /// Sends the request of the manual's startup probe, and returns the status.
     fn startup_probe(&self) -> u16 {
-        let manual = include_str!("../../../docs/kubernetes.md");
+        let manual = include_str!("../../../examples/kubernetes.md");
         let (_, rest) = manual.split_once("httpGet: {path: ").unwrap();
         let (path, _) = rest.split_once(',').unwrap();
         self.ask("GET", path, "").0

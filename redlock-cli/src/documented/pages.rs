@@ -1,5 +1,5 @@
-//! Finds uses of the command in README.md and docs/*.md: lines of code blocks, and mentions such as
-//! `redlock init`.
+//! Finds uses of the command in the manual and the man pages: lines of code blocks, and mentions
+//! such as `redlock init`.
 
 use std::fs;
 use std::path::Path;
@@ -8,11 +8,31 @@ use pulldown_cmark::{Event, Parser, Tag};
 
 use super::{Usage, shell};
 
+/// The folders with pages in Markdown or roff.
+const FOLDERS: [&str; 5] =
+    ["docs", "docs/internals", "examples", "redlock/src/manual", "redlock-cli/src/commands/man/details"];
+
 pub(super) fn usages() -> Vec<Usage> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let docs = fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    pages.chain([root.join("README.md")]).flat_map(|path| in_page(&path)).collect()
+    let mut usages = in_page(&root.join("README.md"));
+
+    for entry in FOLDERS.iter().flat_map(|folder| fs::read_dir(root.join(folder)).unwrap()) {
+        let path = entry.unwrap().path();
+        match path.extension().and_then(|extension| extension.to_str()) {
+            Some("md") => usages.extend(in_page(&path)),
+            Some("roff") => usages.extend(in_man_page(&path)),
+            _ => {}
+        }
+    }
+    usages
+}
+
+/// A man page sets code in bold.
+fn in_man_page(path: &Path) -> Vec<Usage> {
+    let text = fs::read_to_string(path).unwrap().replace("\\-", "-");
+    let page = path.file_name().unwrap().to_string_lossy();
+    let bold = text.split("\\fB").skip(1).filter_map(|rest| rest.split("\\fR").next());
+    bold.filter_map(|code| mention(&page, code)).collect()
 }
 
 fn in_page(path: &Path) -> Vec<Usage> {

@@ -16,7 +16,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::job_result;
 use crate::atomic_file;
 
-/// Upper bounds in seconds, as in docs/monitoring.md.
+/// Upper bounds in seconds, as in examples/recipes.md.
 const BUCKETS: [f64; 11] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
 /// Upper bounds of the other histograms, which count rounds. A summary could not be added up over
 /// runs.

@@ -207,7 +207,7 @@ fn unread_variables() -> Vec<String> {
     let mut rows = markdown::table(page, "| file key | default | range |");
     rows.extend(markdown::table(page, "| file key | default | meaning |"));
     let single_stores =
-        markdown::table(include_str!("../../../docs/store-tables.md"), "| table | file key |");
+        markdown::table(include_str!("../../../redlock/src/manual/store_tables.md"), "| table | file key |");
     rows.extend(single_stores.iter().map(|row| row[1..].to_vec()));
 
     let cells = rows.iter().filter(|row| !row.concat().contains("REDLOCK_")).map(|row| row[0]);

@@ -1,5 +1,5 @@
 //! The Prometheus rules and the Grafana dashboard run under promtool, and use the metrics of
-//! `docs/monitoring.md`.
+//! `redlock/src/manual/monitoring.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,7 +19,7 @@ const OF_FILES: [&str; 3] =
 
 /// The metrics of the table, and [`OF_FILES`]. Each has its labels with their values.
 fn metrics() -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
-    let rows = page::table("monitoring.md", "| metric |").into_iter().map(|row| {
+    let rows = page::table("../redlock/src/manual/monitoring.md", "| metric |").into_iter().map(|row| {
         let mut labels: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for label in row[3].split(';').filter(|label| !label.trim().is_empty()) {
             let (name, words) = label.split_once(':').unwrap_or((label, ""));

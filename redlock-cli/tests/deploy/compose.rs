@@ -28,13 +28,13 @@ fn instructions_work_with_compose_in_containers() {
 }
 
 #[test]
-fn servers_of_the_readme_survive_a_restart() {
+fn servers_of_the_guide_survive_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let ports = Ports::<3>::new();
     let run = |script: &str| finish(shell(&ports.insert(script), folder.path())).exits(0);
-    let servers = page::block("../README.md", "docker compose up");
+    let servers = page::block("guide.md", "docker compose up");
     let (with_docker, servers) = servers.split_once("\n# or\n").unwrap();
-    let lines = page::block("../README.md", "cargo install --path redlock-cli");
+    let lines = page::block("guide.md", "cargo install --path redlock-cli");
     let lines: Vec<&str> = lines.lines().filter(|line| !line.starts_with("cargo ")).collect();
     let compose = read(&root().join("docker-compose.yml"));
     assert_eq!([with_docker, lines[0]], instructions(&compose)[..2]);

@@ -1,4 +1,4 @@
-//! Follows the example of `docs/sentinel.md`, from an empty folder to a failover.
+//! Follows the example of `examples/sentinel.md`, from an empty folder to a failover.
 
 use std::error::Error;
 use std::fs;
@@ -15,7 +15,7 @@ const SHUTDOWN: &str =
     "for port in 7006 7005 7004 7003 7002 7001; do redis-cli -p $port SHUTDOWN NOSAVE || true; done";
 
 fn block(start: &str) -> String {
-    page::block("sentinel.md", start)
+    page::block("../examples/sentinel.md", start)
 }
 
 /// The page's configuration, with durations that outlast a stall of the machine.

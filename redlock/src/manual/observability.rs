@@ -44,8 +44,8 @@
 //! metrics have no measurable overhead.
 //!
 //! Owner tokens, passwords and URLs never appear. Lock names appear only in events and spans, never
-//! in metrics. `docs/monitoring.md` lists the metrics, and the events for operators. The other
-//! events and the spans are [below](#further-events).
+//! in metrics. [`monitoring`](super::monitoring) lists the metrics, and the events for operators.
+//! The other events and the spans are [below](#further-events).
 //!
 //! # Details of the metrics
 //! * **`redlock_acquire_seconds`:** `busy` includes a wait limit that was too short for a reply,

@@ -2,9 +2,9 @@
 //!
 //! The library is tested on Linux. It is also written for Windows and macOS, but has only been
 //! compiled for them. Lock directories, Unix sockets and `testing::servers` are not available on
-//! Windows. `docs/platforms.md` shows what is tested on each system. The library does not compile
-//! elsewhere, because it needs a clock that keeps counting during suspend. It requires Rust 1.100 or
-//! later; raising that minimum is not a breaking change.
+//! Windows. `docs/internals/testing.md` shows what is tested on each system. The library does not
+//! compile elsewhere, because it needs a clock that keeps counting during suspend. It requires Rust
+//! 1.100 or later; raising that minimum is not a breaking change.
 //!
 //! | | Linux | macOS | Windows |
 //! |---|---|---|---|

@@ -1,6 +1,8 @@
 //! Rare setups of the nodes, and details of single stores.
 //!
-//! `docs/choosing.md` compares the stores, and [`backend`](crate::backend) describes each of them.
+//! `docs/stores.md` compares the stores, and [`backend`](crate::backend) describes each of them.
+//! [Sentinel and Cluster](super::sentinel) and [managed servers](super::hosting) have their own
+//! pages.
 //!
 //! # A quorum of different stores
 //! A list such as `["redis://a", "redis://b", "etcd://c1,c2,c3"]` works. The lock is as safe as the
@@ -39,32 +41,20 @@
 //!   `+@all`.
 //! * Sentinels have no users, so set only `sentinelPassword`.
 //!
-//! # Sentinel
-//! * After a planned failover with `min-replicas-to-write`, locks pause until a replica has copied
-//!   the new master's data, so fail over only while two replicas are in sync. Set
-//!   `repl-diskless-sync-delay 0`, because Redis 7 otherwise waits 5 s before that copy. If the
-//!   servers hold much other data, leaders need a longer TTL.
-//! * With `min-replicas-to-write 1`, a master that loses its last replica cannot grant or renew
-//!   locks until one returns. Callers and candidates keep waiting.
-//! * When a replica fails, new locks can wait for about a second, or for up to 10 s behind a proxy.
-//!   If a leader's settings leave too little time for that, the client logs the warning "settings
-//!   conflict".
-//! * While the sentinels are down, the replicas confirm the master. That needs the master and the
-//!   sentinels to list the same addresses for them, or names for those. A TTL close to
-//!   `maxExpiration` also needs the permission `+wait`. No replica may have
-//!   `replica-announced no`, and one that was away counts only after `maxExpiration`.
-//! * While most sentinels are out of reach, a new client must also query each replica and the
-//!   sentinels that remain, to learn that no replica has just returned. If it cannot, or the replica
-//!   or those sentinels have just started, it waits for up to `maxExpiration`.
-//! * With a TTL within 15 s of `maxExpiration`, each grant and renewal may wait for a proof that the
-//!   master has no successor. It then fails unless `nodeTimeout` exceeds about six round trips.
-//!   `redlock doctor` checks for that proof, but `status` and `wait` do not.
-//! * The client contacts unlisted sentinels only while its list is too short, or most of it fails.
-//!   It tries the addresses that the sentinels announce, and each address of a listed host name.
-//! * A sentinel that is gone counts until `SENTINEL RESET`, for the client as for the sentinels. If
-//!   fewer than three remain, restart the clients too.
+//! # Stores without the restart guard
+//! The restart guard cannot protect these nodes, so they are refused until you turn it off:
+//!
+//! | node | turn the guard off if | otherwise, stop its clients and use |
+//! |---|---|---|
+//! | a Redis Cluster, or a memcached with several `addrs` | a second holder after a restart is harmless | independent servers in `[lock.redlock]` |
+//! | a directory in `/run/user`, or that of a login user in `/dev/shm` under systemd | that user lingers, so no logout removes it | a directory below `/run/lock` or `/var/lib` |
+//! | a directory in `/tmp` or `/var/tmp` of a service with `PrivateTmp` or `DynamicUser` | no other program takes these locks | the same |
 //!
 //! # etcd
+//! * `docs/stores.md` gives the TTL with which a leader survives etcd's own election. The command
+//!   needs the longer one because its default stop margin is then 4.75 s. A TTL of 20 s allows a
+//!   margin of up to 7.5 s, and longer TTLs may keep that ratio.
+//! * Keep the default node timeout, because a lost renewal is only sent again after that time.
 //! * Recent releases show their version and size only to root. For any other user, `redlock doctor`
 //!   reports both as unknown.
 //! * etcd rejects logins before `etcdctl auth enable`. If it closes every new connection, it may
@@ -82,6 +72,8 @@
 //! timeout of at most 2 s. Set the node timeout to six times the slowest flush, and the TTL to four
 //! times the node timeout: 5 s and 20 s for flushes of 0.8 s. ZooKeeper's command `mntr` reports
 //! the slowest flush as `zk_max_fsynctime`, in milliseconds.
+//!
+//! With round trips near 1 s, also raise `connectTimeout`.
 //!
 //! Set `maxClientCnxns` to twice the number of clients on one machine, or more. The default is 60
 //! per IP address, and a client can keep two connections after a failure.

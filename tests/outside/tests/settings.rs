@@ -43,7 +43,7 @@ fn set(key: &str, value: &str) {
 }
 
 fn assert_manual_has_these_lines() {
-    let page = include_str!("../../../redlock/docs/configuration.md");
+    let page = include_str!("../../../examples/recipes.md");
     let block = page.split("```").find(|block| block.contains("Figment::")).expect("a block for figment");
 
     for line in block.lines().skip(1).filter(|line| !line.starts_with("//")) {

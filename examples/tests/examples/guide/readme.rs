@@ -1,24 +1,43 @@
-//! The first example of the README, which needs no imports.
+//! The program of the README.
 
-/// `nodes` is a list such as "redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3".
-async fn rebuild_under_lock(nodes: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let locks = redlock::Locks::builder().nodes(nodes.split(',')).build().await?; // Once for each program.
+use std::path::Path;
+use std::process::Command;
 
-    // Waits for a majority, and renews the lock. The work is cancelled if the lock is lost.
-    let lock = locks.lock("cache").wait_at_most(std::time::Duration::from_secs(60));
-    lock.run(|_held| async { println!("rebuilding the cache") }).await?;
-    Ok(())
+use redlock::testing::servers::RedisFleet;
+use redlock_testkit::child::Process;
+
+fn servers() -> RedisFleet {
+    let servers = RedisFleet::start(3).unwrap();
+    drop(crate::client(&servers.urls()).init_blocking().unwrap());
+    servers
 }
 
-#[tokio::test]
-async fn first_example_needs_a_majority() -> anyhow::Result<()> {
-    let servers = redlock::testing::servers::RedisFleet::start(3)?;
-    drop(crate::client(&servers.urls()).init().await?);
-    let nodes = servers.urls().join(",");
+fn issue_invoice(servers: &RedisFleet, folder: &Path) -> Process {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_invoice"));
+    Process::start(command.env("REDLOCK_NODES", servers.urls().join(",")).current_dir(folder))
+}
+
+#[test]
+fn concurrent_copies_issue_consecutive_numbers() {
+    let servers = servers();
+    let folder = tempfile::tempdir().unwrap();
+
+    let copies = [(); 3].map(|()| issue_invoice(&servers, folder.path()));
+    let mut lines = copies.map(|copy| copy.finish().exits(0).stdout);
+
+    lines.sort();
+    assert_eq!(lines, [1, 2, 3].map(|number| format!("issued invoice {number}\n")));
+}
+
+#[test]
+fn program_needs_a_majority() {
+    let servers = servers();
+    let folder = tempfile::tempdir().unwrap();
 
     servers.server(0).kill();
-    rebuild_under_lock(&nodes).await.unwrap();
+    issue_invoice(&servers, folder.path()).finish().exits(0).prints("issued invoice 1");
+
     servers.server(1).kill();
-    assert!(rebuild_under_lock(&nodes).await.is_err());
-    Ok(())
+    issue_invoice(&servers, folder.path()).finish().exits(1);
+    assert!(!folder.path().join("invoices/2.txt").exists());
 }

@@ -1,4 +1,4 @@
-//! The rule of `docs/choosing.md` for distant nodes, on paused time.
+//! The rule of `docs/stores.md` for distant nodes, on paused time.
 
 use std::time::Duration;
 

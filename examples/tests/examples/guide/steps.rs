@@ -1,4 +1,4 @@
-//! The README's batch, transfer and hourly job, in deploys and stalls on paused time.
+//! The guide's batch, transfer and hourly job, in deploys and stalls on paused time.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The codes of the command's own findings, and the values of `--ignore`.
 //!
-//! As in the library, a code keeps its name, and needs a row in `docs/runbook.md`.
+//! As in the library, a code keeps its name, and needs an entry in `man/details/findings.roff`.
 
 use std::ffi::OsStr;
 use std::sync::Arc;
@@ -129,30 +129,29 @@ mod tests {
 
     use super::*;
 
-    /// The codes in the first column of the runbook's tables of findings.
+    /// The codes of the entries in the man page.
     fn documented() -> Vec<String> {
-        let runbook = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbook.md")).unwrap();
-        let (_, section) = runbook.split_once("\n## Findings\n").unwrap();
-        let section = section.split("\n## ").next().unwrap();
+        let page = include_str!("../man/details/findings.roff").replace("\\-", "-");
 
         let mut codes = Vec::new();
-        for row in section.lines().filter(|line| line.starts_with("| `")) {
-            let cells: Vec<_> = row.trim_matches('|').split(" | ").map(str::trim).collect();
-            assert!(cells.len() == 3 && !cells.contains(&""), "a row needs a meaning and a remedy: {row}");
-            codes.extend(cells[0].split(", ").map(|code| code.trim_matches('`').to_owned()));
+        for entry in page.split("\n.TP\n").skip(1) {
+            let (names, text) = entry.split_once('\n').unwrap();
+            let has_remedy = text.split_once("\n.br\n").is_some_and(|(_, remedy)| !remedy.is_empty());
+            assert!(has_remedy, "an entry needs a meaning and a remedy: {entry}");
+            codes.extend(names.split(", ").map(|name| name.replace("\\fB", "").replace("\\fR", "")));
         }
         codes
     }
 
     #[test]
-    fn runbook_lists_each_code_once() {
+    fn man_page_lists_each_code_once() {
         let mut documented = documented();
         let mut known: Vec<_> = all().collect();
         documented.sort_unstable();
         known.sort_unstable();
 
         for code in &known {
-            assert!(documented.iter().any(|row| row == code), "add a row for `{code}` to docs/runbook.md");
+            assert!(documented.iter().any(|row| row == code), "add `{code}` to man/details/findings.roff");
         }
         assert_eq!(documented, known);
         assert!(known.windows(2).all(|pair| pair[0] != pair[1]), "two causes share a code: {known:?}");

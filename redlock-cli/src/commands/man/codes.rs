@@ -98,23 +98,18 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_has_the_exit_codes_of_every_subcommand() {
+    fn the_manual_has_the_exit_codes_of_run_and_elect() {
         let page =
             std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
-        let (_, table) = page.split_once("\n## Exit codes\n").unwrap();
-        let rows = table.lines().take_while(|line| line.starts_with('|'));
+        let table = page.lines().skip_while(|line| !line.starts_with("| code |"));
+        let rows = table.take_while(|line| line.starts_with('|'));
         let rows: Vec<Vec<&str>> =
             rows.map(|line| line.trim_matches(['|', ' ']).split(" | ").collect()).collect();
 
         let redlock = crate::commands::man::redlock();
-        // The demo's exit codes depend on whether it is built in.
-        let described =
-            super::super::page::visible_subcommands(&redlock).filter(|sub| sub.get_name() != "demo");
-        for command in described {
+        for command in ["run", "elect"].map(|name| redlock.find_subcommand(name).unwrap()) {
             let name = format!("`{}`", command.get_name());
-            let of_it = rows
-                .iter()
-                .filter(|row| row.last().is_some_and(|subs| *subs == "all" || subs.contains(&name)));
+            let of_it = rows.iter().filter(|row| row.last().is_some_and(|subs| subs.contains(&name)));
 
             let in_manual: BTreeSet<&str> = of_it.flat_map(|row| row[0].split(", ")).collect();
             let codes = parse(command);

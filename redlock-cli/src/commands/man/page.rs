@@ -91,7 +91,7 @@ fn beginning(man: &Man) -> io::Result<String> {
 /// The sections on rare cases, which would make `--help` too long.
 fn details(subcommand: &str) -> &'static str {
     match subcommand {
-        "doctor" => include_str!("details/doctor.roff"),
+        "doctor" => concat!(include_str!("details/doctor.roff"), include_str!("details/findings.roff")),
         "elect" => include_str!("details/elect.roff"),
         "init" => include_str!("details/init.roff"),
         "nodes" => include_str!("details/nodes.roff"),

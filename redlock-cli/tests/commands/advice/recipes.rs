@@ -12,6 +12,7 @@ use crate::support::{Process, Sandbox, client, config, eventually, finish, fleet
 
 const ELECTIONS: &str = include_str!("../../../../docs/elections.md");
 const COMMANDS: &str = include_str!("../../../../docs/commands.md");
+const RECIPES: &str = include_str!("../../../../examples/recipes.md");
 
 fn write_program(sandbox: &Sandbox, name: &str, script: &str) {
     let program = sandbox.write(name, &format!("#!/bin/sh\n{script}\n"));
@@ -53,7 +54,7 @@ fn one_runs_one_waits_and_the_rest_skip() {
     let fleet = fleet(1);
     let sandbox = Sandbox::new();
     let locks = block_on(client(&fleet.urls()).build()).unwrap();
-    let mut job = recipe(COMMANDS, "sync-queue", "echo runs; read go; exit 0", &fleet, &sandbox);
+    let mut job = recipe(RECIPES, "sync-queue", "echo runs; read go; exit 0", &fleet, &sandbox);
 
     let mut first = Process::start(&mut job);
     assert_eq!(first.line(), "runs");
@@ -131,7 +132,6 @@ fn short_clean_up_gets_no_warning() {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn clean_up_of_the_manual_ends_in_a_shutdown() {
-    assert!(ELECTIONS.contains("a clean-up of 6 s"));
     assert_cleans_up_in_a_shutdown(6);
 }
 

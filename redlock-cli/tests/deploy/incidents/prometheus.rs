@@ -15,7 +15,7 @@ use crate::support::{command, deploy, eventually};
 
 const SCRAPE_SECONDS: usize = 15;
 pub(super) const SCRAPES_PER_MINUTE: usize = 60 / SCRAPE_SECONDS;
-/// The buckets of docs/monitoring.md.
+/// The buckets of examples/recipes.md.
 const BUCKETS: [f64; 11] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
 const PROMTOOL_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -1,4 +1,5 @@
-//! Compares the metrics, events and spans on real servers with the tables of `docs/monitoring.md`.
+//! Compares the metrics, events and spans on real servers with the tables of
+//! `redlock/src/manual/monitoring.md`.
 
 mod clean_ups;
 mod closed;

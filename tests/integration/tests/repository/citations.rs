@@ -1,7 +1,7 @@
 //! Messages, comments and deployment files cite the manual. Each citation must lead to its topic.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use redlock_testkit::markdown;
 
@@ -32,15 +32,24 @@ fn citing_files() -> Vec<(PathBuf, String)> {
     files
 }
 
-/// The pages that a text names as `docs/NAME.md`.
+/// The folders of the pages that can be cited.
+const CITED: [&str; 3] = ["docs/", "examples/", "redlock/src/manual/"];
+
+/// The pages that a text names by their path, such as `docs/NAME.md`.
 fn cited_pages(text: &str) -> impl Iterator<Item = PathBuf> {
-    let names = text.split("docs/").skip(1).filter_map(|rest| Some(rest.split_once(".md")?.0));
-    let is_name = |name: &&str| name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-');
-    names.filter(is_name).map(|name| root().join(format!("docs/{name}.md")))
+    let is_in_path = |letter: char| letter.is_ascii_lowercase() || "-_/.".contains(letter);
+    let words = text.split(move |letter| !is_in_path(letter));
+    let paths = words.map(|word| word.trim_start_matches(['.', '/']).trim_end_matches('.'));
+    let is_page = |path: &&str| path.ends_with(".md") && CITED.iter().any(|folder| path.starts_with(folder));
+    paths.filter(is_page).map(|path| root().join(path))
 }
 
-/// The comments of a file, as one line.
-fn comments(text: &str) -> String {
+/// The comments of a file, or all of a man page, as one line.
+fn prose(file: &Path, text: &str) -> String {
+    if file.extension().is_some_and(|extension| extension == "roff") {
+        return text.replace('\n', " ");
+    }
+
     let lines = text.lines().map(str::trim).filter(|line| line.starts_with("# ") || line.starts_with("//"));
     lines.map(|line| line.trim_start_matches(['#', '/', '!', ' '])).collect::<Vec<_>>().join(" ")
 }
@@ -59,7 +68,7 @@ fn cited_pages_exist() {
 fn cited_headings_exist() {
     let mut checked = 0;
     for (file, text) in citing_files() {
-        for sentence in comments(&text).split(". ") {
+        for sentence in prose(&file, &text).split(". ") {
             let Some(page) = cited_pages(sentence).next() else { continue };
             let quotes = sentence.split('"').skip(1).step_by(2);
             for heading in quotes.filter(|quote| quote.starts_with(char::is_uppercase)) {

@@ -11,16 +11,20 @@ use redlock_testkit::markdown::{self, code};
 
 use crate::layers::sources;
 
-/// The pages outside `docs/`.
-const OTHER_PAGES: [&str; 18] = [
+/// The folders whose pages are all checked.
+const FOLDERS_OF_PAGES: [&str; 4] = ["docs", "docs/internals", "examples", "redlock/src/manual"];
+
+/// The pages outside those folders.
+const OTHER_PAGES: [&str; 19] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "RELEASING.md",
+    "SECURITY.md",
     ".ci/README.md",
     ".ci/mutation/README.md",
-    "examples/README.md",
     "redlock/README.md",
+    "redlock-cli/README.md",
     "tests/bench/README.md",
     "tests/bench/load.md",
     "tests/bench/loopback.md",
@@ -47,10 +51,11 @@ fn prose(path: &Path) -> String {
 }
 
 fn pages() -> Vec<PathBuf> {
-    let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let entries = FOLDERS_OF_PAGES.iter().flat_map(|folder| fs::read_dir(root().join(folder)).unwrap());
+    let files = entries.map(|entry| entry.unwrap().path());
+    let listed = files.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let others = OTHER_PAGES.map(|page| root().join(page));
-    docs.chain(others).collect()
+    listed.chain(others).collect()
 }
 
 /// The part of a link that leads to a heading.
@@ -165,20 +170,25 @@ fn every_cargo_feature_is_described_and_no_other() {
     }
 }
 
-/// The pages about the code or the tests. All others in `docs/` are for users.
-const INTERNAL_PAGES: [&str; 4] = ["architecture.md", "formats.md", "protocol.md", "testing.md"];
-
 /// A source file is hard to read as documentation. Examples are meant to be read as source.
 #[test]
 fn pages_for_users_name_the_reference_instead_of_linking_to_sources() {
-    let is_for_users = |page: &PathBuf| {
-        page.starts_with(root().join("docs")) && !INTERNAL_PAGES.iter().any(|name| page.ends_with(name))
-    };
+    let is_for_users = |page: &PathBuf| page.parent() == Some(&root().join("docs"));
 
     for page in pages().into_iter().filter(is_for_users) {
         let text = prose(&page);
         for link in links(&text).filter(|link| link.ends_with(".rs")) {
             assert!(link.starts_with("../examples/"), "{} links to {link}", page.display());
+        }
+    }
+}
+
+/// rustdoc includes these pages, and would not find another file.
+#[test]
+fn pages_of_the_reference_link_only_to_their_own_headings() {
+    for page in pages().into_iter().filter(|page| page.starts_with(root().join("redlock/src"))) {
+        for link in links(&prose(&page)) {
+            assert!(link.starts_with('#'), "{} links to {link}", page.display());
         }
     }
 }

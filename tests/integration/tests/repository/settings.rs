@@ -24,9 +24,9 @@ const TABLES: [&str; 7] = [
     "[lock.memory]\n",
 ];
 
-/// The page of the tables for a single store.
+/// The page of the store-specific tables.
 fn store_tables() -> String {
-    read(&root().join("docs/store-tables.md"))
+    read(&root().join("redlock/src/manual/store_tables.md"))
 }
 
 fn load(text: &str) -> Result<Config, ConfigError> {
@@ -39,10 +39,11 @@ fn common_rows(page: &str) -> Vec<Vec<&str>> {
     heads.into_iter().flat_map(|head| markdown::table(page, head)).collect()
 }
 
-/// The default `expiration` in the tables for a single store, as their page states it.
+/// The default `expiration` in the store-specific tables, as their page states it.
 fn single_store_ttl(page: &str) -> &str {
-    let (_, rest) = page.split_once("`expiration` defaults to ").unwrap();
-    code(rest).next().unwrap()
+    let rows = markdown::table(page, "| key |");
+    let row = rows.iter().find(|row| row[0] == "`expiration`").unwrap();
+    code(row[1]).next().unwrap()
 }
 
 /// Requires that setting the key to this value changes nothing. Returns `false` if the table has no

@@ -1,4 +1,4 @@
-//! The Rust blocks of `docs/monitoring.md`.
+//! The recipes for metrics and logs in `examples/recipes.md`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -43,11 +43,13 @@ pub fn lead_with_unread_log() -> Result<()> {
 }
 
 pub fn check_manual() -> Result<()> {
-    let page = include_str!("../../../../redlock/docs/monitoring.md");
+    let page = include_str!("../../../../examples/recipes.md");
     let source = unindented(include_str!("recipes.rs"));
 
-    let blocks: Vec<&str> = page.split("```").filter_map(|part| part.strip_prefix("rust,ignore\n")).collect();
-    ensure!(blocks.len() == 2, "expected two recipes in monitoring.md, found {}", blocks.len());
+    let blocks = page.split("```").filter_map(|part| part.strip_prefix("rust,ignore\n"));
+    // `tests/settings.rs` runs the block with the loaders of settings.
+    let blocks: Vec<&str> = blocks.filter(|block| !block.contains("Figment::")).collect();
+    ensure!(blocks.len() == 2, "expected two recipes for telemetry, found {}", blocks.len());
     for block in blocks {
         ensure!(source.contains(&unindented(block)), "this recipe is not tested:\n{block}");
     }

@@ -59,9 +59,8 @@ fn redlock_run_once_per_passes() {
     let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/periodic.sh");
     let result = Run::start(&format!("{OPTIONS} --until-handovers 1"), &[client], &[]).expect(0, "passed");
     assert_eq!(status(&result, "once_per_period"), "passed");
-    assert!(
-        include_str!("../../../../../docs/chaos.md").contains(include_str!("../../../examples/periodic.sh"))
-    );
+    let recipes = include_str!("../../../../../examples/recipes.md");
+    assert!(recipes.contains(include_str!("../../../examples/periodic.sh")));
 }
 
 #[test]

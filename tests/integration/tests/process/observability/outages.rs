@@ -52,7 +52,7 @@ fn assert_outage_is_logged_once(builder: LocksBuilder, kill: impl Fn(), restart:
 
 /// The warnings that pass the manual's filter for the logs of dependencies.
 fn warnings_with_advised_filter() -> Vec<String> {
-    let page = include_str!("../../../../../docs/monitoring.md");
+    let page = include_str!("../../../../../docs/runbook.md");
     let advised = page.split('`').find(|code| code.starts_with("info,fred=")).unwrap();
     let filter: Targets = advised.parse().unwrap();
 

@@ -1,10 +1,10 @@
-//! Reads the tables of `docs/monitoring.md`, and of the reference's part on events.
+//! Reads the tables of `redlock/src/manual/monitoring.md`, and of the reference's part on events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use redlock_testkit::markdown::table;
 
-const PAGE: &str = include_str!("../../../../../docs/monitoring.md");
+const PAGE: &str = include_str!("../../../../../redlock/src/manual/monitoring.md");
 const REFERENCE: &str = include_str!("../../../../../redlock/src/telemetry/events.md");
 
 /// A row of the table of metrics.

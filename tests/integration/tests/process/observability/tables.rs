@@ -1,4 +1,4 @@
-//! The tables of `docs/monitoring.md` and the library agree, both ways.
+//! The tables of `redlock/src/manual/monitoring.md` and the library agree, both ways.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};

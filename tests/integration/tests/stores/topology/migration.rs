@@ -47,8 +47,8 @@ mod advised_write_pause_is_accepted {
 
     /// Follows the manual, which names the setting of Redis first, and then that of Valkey.
     fn set_pause(kind: RedisKind, position: usize) {
-        let page = include_str!("../../../../../docs/sentinel.md");
-        let advice = page.lines().find(|line| line.contains("atomic migration")).unwrap();
+        let page = include_str!("../../../../../redlock/src/manual/sentinel.md");
+        let advice = page.lines().find(|line| line.contains("`cluster-node-timeout`")).unwrap();
         let names: Vec<_> = markdown::code(advice).collect();
         let server = kind.options().start().unwrap();
         let get = |name| server.command(&["CONFIG", "GET", name]).unwrap().texts()[1].parse::<u64>().unwrap();
