@@ -55,7 +55,8 @@ fn metrics_agree(stages: &[Stage]) {
             {
                 let words = labels.entry(label.clone()).or_default();
                 if label == "node" {
-                    assert!(["127.0.0.1:", "localhost:"].iter().any(|host| value.contains(host)), "{value}");
+                    let is_address = ["127.0.0.1:", "localhost:"].iter().any(|host| value.contains(host));
+                    assert!(is_address || value == "memory", "{value}");
                 } else if label == "election" {
                     assert!(value.starts_with("chief-") || value.starts_with("late-"), "{value}");
                 } else {
