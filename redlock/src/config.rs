@@ -114,7 +114,7 @@
 //! [choosing]: crate::backend
 //! [planned failover]: crate::backend
 //! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
-//! [store tables]: crate::manual
+//! [store tables]: crate::manual::store_tables
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
 #[cfg(feature = "_server")]

@@ -3,9 +3,9 @@
 //! The pure state machines of `protocol` make the decisions. The engine gives them the time and the
 //! replies, and carries out their actions. It locks a machine, passes it an event and unlocks it.
 //! Only then does it send requests and wake tasks. It reaches stores through the trait `Node`, and
-//! clocks, timers and tasks through `Env`. `docs/architecture.md` has a diagram, and the file for
-//! each common change. [`acquire`] lists the steps of the algorithm. [`protocol`](crate::protocol)
-//! defines the terms.
+//! clocks, timers and tasks through `Env`. `docs/internals/architecture.md` has a diagram, and the
+//! file for each common change. [`acquire`] lists the steps of the algorithm.
+//! [`protocol`](crate::protocol) defines the terms.
 //!
 //! # Layers
 //! A module uses only the rows below it. The test `repository::layers` enforces that.

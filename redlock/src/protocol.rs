@@ -4,7 +4,7 @@
 //! arguments, and decisions are returned. That way tests can try every order of replies, and
 //! simulations run the same code as production.
 //!
-//! "Terms" in `docs/protocol.md` defines the words that this module and the engine use.
+//! "Terms" in `docs/internals/protocol.md` defines the words that this module and the engine use.
 
 mod invalid;
 mod lost;

@@ -1,5 +1,5 @@
 //! Everything that the library reports to operators: metrics (feature `metrics`), spans and events.
-//! `docs/monitoring.md` and `telemetry/events.md` list them all.
+//! `redlock::manual::monitoring` and `telemetry/events.md` list them all.
 //!
 //! All names, levels, fields and texts are defined here, to keep them uniform. Owner tokens,
 //! passwords and URLs must never be reported. The name of a lock may be a field of events and

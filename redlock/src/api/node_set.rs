@@ -1,4 +1,4 @@
-//! Changes the node set by one node while locks are held (docs/protocol.md,
+//! Changes the node set by one node while locks are held (docs/internals/protocol.md,
 //! "Changing the node set").
 
 mod error;

@@ -76,7 +76,7 @@ pub enum RevokeError {
     /// version 0.3, or a holder without fencing on Redis or memcached.
     #[error(
         "{name} was revoked, but stays taken for another {}, because the nodes do not show how long its holder \
-         may rely on the lock; wait, or stop that holder and delete the lock from every node (docs/formats.md names its key)",
+         may rely on the lock; wait, or stop that holder and delete the lock from every node (docs/internals/formats.md names its key)",
         Seconds(*remaining)
     )]
     #[non_exhaustive]

@@ -87,7 +87,7 @@ fn advice(nodes: &[NodeConfig]) -> String {
     let path = if table == "zookeeper" { ", after any path of the URL" } else { "" };
     format!(
         "{IN_URL}; or move the node and these keys to [lock.{table}], and set the same expiration, restartGuard \
-         and prefix there. That prefix is \"redlock\" unless you have set one{path} (see docs/store-tables.md)"
+         and prefix there. That prefix is \"redlock\" unless you have set one{path} (see docs/configuration.md)"
     )
 }
 

@@ -145,7 +145,7 @@ impl Finding {
     /// The name of the finding's cause, such as `single-server` or `certificate-expires`.
     ///
     /// Unlike the text, a code stays the same in later versions. One cause has the same code on
-    /// every store, whatever its severity. `docs/runbook.md` lists the codes with their remedies.
+    /// every store, whatever its severity. `redlock man doctor` lists the codes with their remedies.
     ///
     /// ```
     /// use redlock::preflight::{Finding, Report, Severity};

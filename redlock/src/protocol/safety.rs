@@ -1,6 +1,6 @@
 //! The audit guide, and the pure rules that prevent two holders.
 //!
-//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs and their
+//! The code here has no I/O, lock or clock. `docs/internals/protocol.md` has the proofs and their
 //! assumptions. Read the modules in the order of this table. The [parent module](super) defines the
 //! terms.
 //!

@@ -337,7 +337,7 @@ fn describe(effort: &Effort, holds_millis: &[f64]) -> Section {
         false => "**etcd was left out**: it needs the feature `etcd`.",
     };
 
-    Section::new("The recommended set-up")
+    Section::new("The recommended setup")
         .text(format!(
             "The {NODES} Redis servers run with `appendfsync always`, and redlock uses `trustAof`. Proxies add the network latency. \
              Rates are medians of {blocks} blocks of {lasts:?}. A ratio above 1 means that redlock is faster."

@@ -63,7 +63,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     Builder::new_current_thread().enable_all().build()?.block_on(bench.count_all())?;
 
     let mut section = Section::new("Round trips").text(format!(
-        "Proxies in front of {NODES} Redis servers count the requests that each follow a reply, at a round trip of {:?}. \
+        "Proxies in front of {NODES} Redis servers count sequential round trips, each of which takes {:?}. \
          {FEW} locks are held unless stated. A subcommand includes its start and its release, but no TCP or TLS handshake.",
         effort.round_trip
     ));

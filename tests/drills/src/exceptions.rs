@@ -1,6 +1,6 @@
 //! The exemptions from absolute limits, and the cells that are stated as unsafe.
 //!
-//! `docs/protocol.md` states each of them.
+//! `docs/internals/protocol.md` states each of them.
 
 use crate::cell::Cell;
 use crate::figures::Figure;

@@ -1,7 +1,7 @@
 //! The stable names of findings.
 //!
 //! One cause has one code on every store. Operators put codes into their scripts, so a code is
-//! never renamed. Each one needs a row in `docs/runbook.md`.
+//! never renamed. Each one needs an entry in the command's `findings.roff`.
 
 use super::{Finding, Severity};
 

@@ -2,8 +2,9 @@
 //!
 //! A revocation replaces the owner token on the nodes with a *tombstone*. The holder finds the
 //! tombstone at its next renewal. To other clients, the lock stays taken until the holder's
-//! validity has ended (docs/protocol.md, "Revoking"). Each reader of a shared lock is revoked in
-//! this way. The end of the lock is always confirmed by replies, never inferred from elapsed time.
+//! validity has ended (docs/internals/protocol.md, "Revoking"). Each reader of a shared lock is
+//! revoked in this way. The end of the lock is always confirmed by replies, never inferred from
+//! elapsed time.
 
 pub(crate) mod force;
 #[cfg(test)]

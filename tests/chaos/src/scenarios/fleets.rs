@@ -15,7 +15,7 @@ use super::node_sets::{OPERATOR, init_node_set};
 use super::{Finding, Fixture, Result, Scenario, bad, bad_if, check_no_overlap, check_refused, scenario};
 use crate::fleet::Action;
 
-const SOURCE: &str = "docs/protocol.md: verdicts";
+const SOURCE: &str = "docs/internals/protocol.md: verdicts";
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("late-stranger", late_stranger)

@@ -14,7 +14,7 @@ use super::node_sets::{OPERATOR, init_node_set, is_admitted, prepare_addition, p
 use super::{Finding, Fixture, Result, Scenario, bad, bad_if, check_no_overlap, scenario};
 use crate::fleet::Action;
 
-const SOURCE: &str = "docs/protocol.md: membership";
+const SOURCE: &str = "docs/internals/protocol.md: membership";
 const EDITED: &str = "one address is edited by hand, and the majorities of the two lists share no node";
 
 pub(super) const SCENARIOS: &[Scenario] = &[

@@ -15,7 +15,7 @@ use crate::fleet::Action;
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("replaced-node", replaced_node)
         .about("a node is replaced, and clients with the old and the new list hold the same lock")
-        .source("docs/protocol.md: majorities of lists that differ by a swap need not meet")
+        .source("docs/internals/protocol.md: majorities of lists that differ by a swap need not meet")
         .nodes(4)
         .ttl(2_000)
         .kills(&["node_set_epoch"]),
@@ -24,7 +24,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             "two nodes are removed, the second as soon as the first is out, \
              and what they granted is granted again",
         )
-        .source("docs/protocol.md: install the new set, wait for the longest TTL, then the next step")
+        .source("docs/internals/protocol.md: install the new set, wait for the longest TTL, then the next step")
         .ttl(6_000)
         .kills(&["node_set_wait"]),
     scenario("removed-tokens", removed_tokens)
@@ -40,13 +40,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             "two nodes are added while a third is cut off, \
              which then forms an old quorum with an empty node",
         )
-        .source("docs/protocol.md: majorities of lists that differ by two nodes need not meet")
+        .source("docs/internals/protocol.md: majorities of lists that differ by two nodes need not meet")
         .nodes(5)
         .ttl(2_000)
         .kills(&["node_set_closed"]),
     scenario("memcached-replaced-node", replaced_node)
         .about("a node is replaced, and clients with the old and the new list hold the same lock")
-        .source("docs/protocol.md: majorities of lists that differ by a swap need not meet")
+        .source("docs/internals/protocol.md: majorities of lists that differ by a swap need not meet")
         .on("memcached")
         .nodes(4)
         .ttl(2_000)

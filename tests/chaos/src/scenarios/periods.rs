@@ -19,7 +19,7 @@ use super::fixture::{NAME, RECORD, arrivals};
 use super::{Finding, Fixture, Result, Scenario, bad, bad_if, scenario};
 use crate::fleet::Action;
 
-const SOURCE: &str = "docs/protocol.md: once per period";
+const SOURCE: &str = "docs/internals/protocol.md: once per period";
 /// A link applies the faults of these operations to period records.
 const READ: Op = Op::Inspect;
 const WRITE: Op = Op::Release;

@@ -10,7 +10,7 @@ use redlock_testkit::support::LIMIT;
 use super::fixture::{KEY, NAME};
 use super::{Fixture, Result, Scenario, check_refused, scenario};
 
-const SOURCE: &str = "docs/protocol.md: shared locks";
+const SOURCE: &str = "docs/internals/protocol.md: shared locks";
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("reader-after-writer", reader_after_writer)

@@ -53,17 +53,17 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .kills(&["fence_once"]),
     scenario("absent-tokens", absent_tokens)
         .about("a node loses a token that is ahead of its clock, and grants a lower one")
-        .source("docs/protocol.md: a floor for the counters of a node that forgot")
+        .source("docs/internals/protocol.md: a floor for the counters of a node that forgot")
         .ttl(5_000)
         .kills(&["late_admission"]),
     scenario("absent-tokens-back", absent_tokens_back)
         .about("the only node with the highest token returns briefly, and an emptied node fails to copy it")
-        .source("docs/protocol.md: a floor for the counters of a node that forgot")
+        .source("docs/internals/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000)
         .kills(&["provisional_floor"]),
     scenario("absent-clock", absent_clock)
         .about("a node whose clock is an hour ahead issues a token, and tokens decrease when it fails")
-        .source("docs/protocol.md: a floor for the counters of a node that forgot")
+        .source("docs/internals/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000)
         .kills(&["near_clocks"]),
     scenario("memcached-tokens", memcached_tokens)

@@ -1,5 +1,5 @@
-//! The allowed imports in the library (`docs/architecture.md`, "Code map"). Clippy checks the rest:
-//! `redlock/clippy.toml`.
+//! The allowed imports in the library (`docs/internals/architecture.md`, "Code map"). Clippy checks
+//! the rest: `redlock/clippy.toml`.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! The services of `docs/hosting.md`, imitated on a real Redis by their documented restrictions.
+//! The services of `redlock::manual::hosting`, imitated on a real Redis by their documented restrictions.
 
 mod imitation;
 mod lua;

@@ -1,4 +1,4 @@
-//! The promises of `docs/guarantees.md` and `docs/choosing.md`, on every store.
+//! The promises of `docs/guarantees.md` and `docs/stores.md`, on every store.
 //!
 //! Each promise is one function, which uses only the public API and names no store. `stores.rs` has
 //! all differences between the stores. Servers are costly, so a test checks many promises on one

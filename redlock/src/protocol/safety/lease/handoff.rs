@@ -1,5 +1,5 @@
 //! Hands a lease to the next holder in this process, without contacting the nodes
-//! (docs/protocol.md, "Handoff").
+//! (docs/internals/protocol.md, "Handoff").
 //!
 //! A *hold* is one holder's use of the lease. The *span* is the range of fencing tokens that the
 //! acquisition has reserved, one for each hold. `top` is its last token. For example, with 3

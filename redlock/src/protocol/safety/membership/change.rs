@@ -1,6 +1,6 @@
 //! Decides the steps for adding or removing one node. The new set is first *open* (clients of both
 //! sets work), then *closed* (old clients are refused), and finally *settled* (their locks have
-//! expired). See docs/protocol.md, "Changing the node set".
+//! expired). See docs/internals/protocol.md, "Changing the node set".
 //!
 //! Majorities of two sets that differ by one node intersect, so their clients may work
 //! concurrently. The next change may begin only when no client of the old set can hold a lock.

@@ -98,7 +98,7 @@ fn a_refusal_during_a_rotation_is_transient_only_at_first(kind: RedisKind) {
     eventually("the completed file is used", || probe(&node).is_ok());
 }
 
-/// This is why `docs/waiting.md` asks for a deadline in a loop that retries on `is_unavailable()`.
+/// This is why `redlock::manual::waiting` asks for a deadline in a loop that retries on `is_unavailable()`.
 #[test]
 fn changed_password_makes_a_running_client_unavailable() {
     let server = RedisServer::start().unwrap();

@@ -1,4 +1,4 @@
-//! A call that is not polled keeps others out no longer than `docs/waiting.md` says.
+//! A call that is not polled keeps others out no longer than `redlock::manual::threads` says.
 
 use redlock::Instant;
 

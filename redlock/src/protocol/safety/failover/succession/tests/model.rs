@@ -8,7 +8,8 @@
 //! If each listed address leads to one fixed sentinel, each side also has a client that counts only
 //! the listed sentinels, as version 0.3 does.
 //!
-//! The model stays within the limits that `docs/protocol.md` states. Time passes in seconds.
+//! The model stays within the limits that `docs/internals/protocol.md` states. Time passes in
+//! seconds.
 
 use std::time::Duration;
 
