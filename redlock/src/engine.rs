@@ -14,6 +14,7 @@
 //! |---|---|
 //! | [`acquire`], [`revoke`], [`node_set`] | One call from start to end: an acquisition, a revocation, a change of the node set |
 //! | [`core`](self::core) | The state of one `Locks`, and its shutdown |
+//! | [`strays`] | Removes the long keys that a release has missed |
 //! | [`query`] | Reads who holds a lock |
 //! | [`period`] | Reads and writes the records of `once_per` |
 //! | [`hold`] | Leases: their rounds, renewal, handoff and release |
@@ -43,7 +44,7 @@
 //! - The caller's task, on any executor, runs its acquisition, extension or release. It also sends
 //!   the requests, unless they must wait for capacity.
 //! - `redlock-io` reads replies and runs their callbacks. It also runs all background tasks: the
-//!   renewal scheduler, the monitor, the vetting of each node, the status log, the outboxes, shared
+//!   renewal scheduler, the monitor, the vetting of each node, the regular checks, the outboxes, shared
 //!   queries and repeated releases.
 //! - `redlock-timer` only wakes tasks.
 //!

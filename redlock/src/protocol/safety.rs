@@ -1,9 +1,34 @@
 //! The audit guide, and the pure rules that prevent two holders.
 //!
 //! The code here has no I/O, lock or clock. `docs/internals/protocol.md` has the proofs and their
-//! assumptions. Read the modules in the order of this table. The [parent module](super) defines the
-//! terms.
+//! assumptions, and the [parent module](super) defines the terms. A full audit covers the
+//! [rules](#rules), in the order of their table, and then the [files outside](#files-outside) that
+//! apply them. The rest of the library can only refuse, delay or describe a lock: `explain`,
+//! `telemetry`, `protocol/waiting`, the local queue and the options.
 //!
+//! # Where to start
+//! Each list follows one question through the code. Paths are below `redlock/src`.
+//!
+//! **When does a vote count, and why may a restarted node not vote?**
+//! 1. `protocol/safety/validation.rs` decides for each reply. A grant needs an examined process, a
+//!    known marker and a trusted clock.
+//! 2. `protocol/safety/assess.rs` judges the settings of a process, and `process.rs` beside it
+//!    notices a new one.
+//! 3. A node that has restarted may have forgotten a lock that is still held, and could complete a
+//!    second quorum for it. So it grants only with a *marker*, a key that a restart or a flush
+//!    invalidates. `backend/redis/session/marker.rs` reads it, and the scripts check it.
+//! 4. `protocol/safety/restart/guard.rs` gives such a node a new marker with a *quarantine*, and
+//!    admits it once every forgotten lock has expired. `protocol/safety/aof.rs` has the one restart
+//!    that needs none.
+//!
+//! **When does a dropped guard release its lock?**
+//! 1. `api/guard.rs` passes the lease to `engine/hold/lease_guard.rs`.
+//! 2. `protocol/safety/lease/guard_end.rs` decides whether running work, a timer or a local waiter
+//!    gets the lease, or whether it is released now.
+//! 3. `protocol/safety/ending.rs` decides whether the keys may go, or must be left to expire.
+//! 4. `protocol/safety/session/release.rs` names the nodes that may have a key.
+//!
+//! # Switches and tests
 //! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the
 //! scenarios in the same table row fail on real servers. `cargo chaos mutants` shows which one. The
 //! simulation fails too, except for these switches, whose faults it cannot cause:
@@ -161,7 +186,7 @@
 //! | `api/guard.rs`, `api/guard/held.rs`, `api/guard/groups.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease/acquire.rs`, `engine/hold/lease/extend.rs`, `engine/hold/lease/release.rs`, `engine/hold/lease/requests.rs`, `engine/hold/lease/replies.rs`, `engine/hold/lease/subscription.rs` | A round reads the clock before it sends, and `handle` reads it under the mutex. Replies become events | | |
 //! | `engine/hold/lease/handle.rs`, `engine/hold/lease/handle/steps.rs`, `engine/hold/lease/handle/work.rs`, `engine/hold/lease/state.rs` | A holder reads and changes only its own hold, and wakes when the machine says so | | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/open_leases.rs`, `engine/hold/schedule.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/open_leases.rs`, `engine/hold/schedule.rs`, `engine/hold/renewal.rs` | A short quarantine or a change of fleet ends every lease, and a jump of the client's clock shortens it. Leases that are being acquired end | | |
 //! | `api/cancel.rs`, `api/repeat.rs`, `api/election/runner.rs`, `api/lock/schedule/role.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/supervision.rs`, `engine/hold/work.rs`, `engine/hold/lease/handle/tokens.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `api/lock/deliver.rs`, `api/lock/merge.rs` | A guard is delivered only after its times are restarted and its period is recorded. Two requests for one lock get the stronger protection | | |
@@ -207,13 +232,21 @@
 //! | `backend/redis/node/outcome.rs`, `backend/redis/codec/reasons.rs` | A failed request counts as having no effect only if it was never sent, or its reply proves that | | |
 //! | `backend/redis/node/noscript_retry.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
 //! | `backend/redis/codec/scripts/period.lua`, `backend/redis/node/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
-//! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
-//! | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | Only with Sentinel or Cluster: a new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
 //! | `backend/connection/dial/other_addresses.rs`, `backend/redis/node/address_check.rs` | The first connection compares the masters at all addresses of its host name. The tests `connecting::shared_names` show it | | |
 //! | `backend/connection/dial/moves.rs`, `backend/connection/dial/names/takeover.rs`, `backend/connection/dial/switches.rs`, `backend/connection/silence/ttls.rs`, `backend/redis/node/route_check.rs` | A client leaves a server whose name has moved. With only one node, it uses neither server while a proxy leads new connections past the old one. The tests `connecting::proxies` show that | `moved_name` | `scenarios::name_moves` |
-//! | `backend/redis/start.rs`, `backend/redis/node/reconnect.rs` | Only with Sentinel or Cluster: a node gets its `Failover`, and runs it | | |
-//! | `backend/redis/sentinel.rs`, `backend/redis/sentinel/replies.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
-//! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
+//!
+//! # Sentinel, Cluster and other stores
+//! A quorum of plain Redis servers runs none of this code, so its audit can skip these files and
+//! their rules.
+//!
+//! | setup | further file | check | switch | test |
+//! |---|---|---|---|---|
+//! | all but plain Redis | `protocol/safety/addresses.rs`, `protocol/safety/addresses`, `protocol/safety/announced.rs`, `protocol/safety/announced`, `protocol/safety/failover.rs`, `protocol/safety/failover`, `protocol/safety/replacement.rs`, `protocol/safety/balancer.rs`, `protocol/safety/coarse_clock.rs` | The rules of these names above | | |
+//! | Cluster | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | The slots come from the Cluster on which the seeds agree | | |
+//! | Sentinel, Cluster | `backend/redis/sentinel/identity.rs`, `backend/redis/cluster/identity.rs` | A new connection gets no session if its server is a stranger. The tests `topology::announced` show it | | |
+//! | Sentinel, Cluster | `backend/redis/start.rs`, `backend/redis/node/reconnect.rs` | A node gets its `Failover`, and runs it | | |
+//! | Sentinel, Cluster | `backend/redis/sentinel.rs`, `backend/redis/sentinel/replies.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
+//! | Sentinel | `backend/redis/sentinel` | Each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
 //!
 //! # The command
 //! `redlock run` and `elect` must stop their child command before its lock ends. The *front* is the

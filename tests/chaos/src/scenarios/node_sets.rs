@@ -24,7 +24,9 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             "two nodes are removed, the second as soon as the first is out, \
              and what they granted is granted again",
         )
-        .source("docs/internals/protocol.md: install the new set, wait for the longest TTL, then the next step")
+        .source(
+            "docs/internals/protocol.md: install the new set, wait for the longest TTL, then the next step",
+        )
         .ttl(6_000)
         .kills(&["node_set_wait"]),
     scenario("removed-tokens", removed_tokens)

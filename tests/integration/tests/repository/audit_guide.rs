@@ -29,14 +29,17 @@ fn is_test(file: &Path) -> bool {
     below_sources.any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// The number of lines below these paths of the library, without tests.
-fn size(paths: &[String]) -> usize {
+/// The files below these paths of the library, without tests.
+fn library_files(paths: &[String]) -> BTreeSet<PathBuf> {
     let all = paths.iter().flat_map(|below| files(&path(&format!("redlock/src/{below}"))));
-    let all: BTreeSet<_> = all.filter(|file| !is_test(file)).collect();
-    let lines = |file: &PathBuf| {
-        source(file).lines().take_while(|&line| line != "mod tests {" && line != "#[test]").count()
-    };
-    all.iter().map(lines).sum()
+    all.filter(|file| !is_test(file) && file.extension().is_some_and(|kind| kind == "rs")).collect()
+}
+
+/// The number of lines in a file that are neither comments nor tests.
+fn code_lines(file: &Path) -> usize {
+    let text = source(file);
+    let lines = text.lines().take_while(|&line| line != "mod tests {" && line != "#[test]");
+    lines.map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
 }
 
 /// The names in backticks in the audit guide's columns with this heading.
@@ -131,7 +134,7 @@ fn tests_exist() {
 
 #[test]
 fn files_exist() {
-    for file in column("file") {
+    for file in [column("file"), column("further file")].concat() {
         assert!(path(&format!("redlock/src/{file}")).exists(), "{file}");
     }
 }
@@ -142,7 +145,12 @@ fn readme_states_the_amount_to_read() {
     let section = markdown::section(&readme, "Auditing");
     let stated: Vec<usize> =
         section.split_whitespace().filter_map(|word| word.replace([',', '.'], "").parse().ok()).collect();
-    let actual = [size(&["protocol/safety".to_owned()]), size(&column("file"))];
+    let other_setups = library_files(&column("further file"));
+    let size = |paths: &[String]| -> usize {
+        library_files(paths).difference(&other_setups).map(|file| code_lines(file)).sum()
+    };
+    let pure = vec!["protocol/safety".to_owned()];
+    let actual = [size(&pure), size(&[pure.clone(), column("file")].concat())];
     let is_close = |(stated, actual): (&usize, &usize)| stated.abs_diff(*actual) * 20 <= *actual;
     assert!(
         stated.len() == actual.len() && stated.iter().zip(&actual).all(is_close),
