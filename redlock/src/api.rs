@@ -7,7 +7,7 @@ pub(crate) mod election;
 pub(crate) mod error;
 pub(crate) mod groups;
 pub(crate) mod guard;
-pub(crate) mod holding;
+pub(crate) mod holder_text;
 pub(crate) mod inspector;
 pub(crate) mod lock;
 pub(crate) mod locks;

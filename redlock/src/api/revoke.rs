@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::holding::Seconds;
+use crate::api::holder_text::Seconds;
 use crate::engine::fleet::report::in_one_line;
 use crate::engine::query::inspect::Holding;
 use crate::engine::revoke::Failure;

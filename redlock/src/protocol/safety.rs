@@ -9,24 +9,25 @@
 //! # Where to start
 //! Each list follows one question through the code. Paths are below `redlock/src`.
 //!
-//! **When does a vote count, and why may a restarted node not vote?**
-//! 1. `protocol/safety/validation.rs` decides for each reply. A grant needs an examined process, a
-//!    known marker and a trusted clock.
-//! 2. `protocol/safety/assess.rs` judges the settings of a process, and `process.rs` beside it
-//!    notices a new one.
-//! 3. A node that has restarted may have forgotten a lock that is still held, and could complete a
-//!    second quorum for it. So it grants only with a *marker*, a key that a restart or a flush
-//!    invalidates. `backend/redis/session/marker.rs` reads it, and the scripts check it.
-//! 4. `protocol/safety/restart/guard.rs` gives such a node a new marker with a *quarantine*, and
-//!    admits it once every forgotten lock has expired. `protocol/safety/aof.rs` has the one restart
-//!    that needs none.
+//! **Why may a restarted node not vote?** It may have forgotten a lock that is still held, and could
+//! complete a second quorum for it. The *restart guard* prevents that, unless a client turns it off.
+//! 1. A node grants a new lock only with a *marker*, a key that a restart or a flush invalidates.
+//!    `backend/redis/session/marker.rs` reads it, and `backend/redis/codec/scripts/acquire.lua`
+//!    refuses without it.
+//! 2. `protocol/safety/restart/guard.rs` gives such a node a new marker with a *quarantine*, in which
+//!    it only renews locks. A client admits it once every forgotten lock has expired, by storing a
+//!    *floor* above all earlier fencing tokens. That takes twice as long if too few nodes reply.
+//! 3. `protocol/safety/aof.rs` has the one kind of restart that needs no quarantine, and its limits.
+//! 4. The client checks each grant too, in `protocol/safety/validation.rs`. It needs a known marker,
+//!    a trusted clock, and a process whose settings have passed `protocol/safety/assess.rs`.
 //!
-//! **When does a dropped guard release its lock?**
+//! **When does a dropped guard release its lock?** At once, unless its work may still take effect.
 //! 1. `api/guard.rs` passes the lease to `engine/hold/lease_guard.rs`.
 //! 2. `protocol/safety/lease/guard_end.rs` decides whether running work, a timer or a local waiter
-//!    gets the lease, or whether it is released now.
+//!    gets the lease, or whether it is released now. `handoff.rs` beside it has the rule for waiters.
 //! 3. `protocol/safety/ending.rs` decides whether the keys may go, or must be left to expire.
-//! 4. `protocol/safety/session/release.rs` names the nodes that may have a key.
+//! 4. `protocol/safety/session/account.rs` names the nodes that may have a key, and `release.rs`
+//!    beside it repeats the release until none has.
 //!
 //! # Switches and tests
 //! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the

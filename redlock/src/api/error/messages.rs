@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::AcquireError;
-use crate::api::holding::Seconds;
+use crate::api::holder_text::Seconds;
 use crate::engine::fleet::readiness::{ObstacleKind, Readiness};
 use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::engine::period::Period;

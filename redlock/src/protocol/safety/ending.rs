@@ -36,7 +36,8 @@ pub(crate) struct Safeguards {
 }
 
 /// Whether the keys are released now, or may be handed to the next holder. Otherwise they stay
-/// until they expire, unless the holder of a lost lease releases them earlier.
+/// until they expire, unless this is asked again: when the holder of a lost lease drops it, or when
+/// the time of an abandoned step is over.
 pub(crate) fn may_release(ending: Ending, safeguards: Safeguards) -> bool {
     match ending {
         Ending::Undelivered => true,

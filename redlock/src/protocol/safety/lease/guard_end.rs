@@ -5,7 +5,8 @@
 //! 1. A step or another work token still exists. The tokens keep the lease, and the last one to be
 //!    dropped asks again.
 //! 2. Requests of the work may be in flight, because a step was abandoned or the work ended within
-//!    its stop margin. The lease is released when that time is over.
+//!    its stop margin. The lease is released when that time is over. The same goes for the minimum
+//!    hold time of a lease with long keys.
 //! 3. A caller in this process waits, and the lease allows a [handoff](super::handoff).
 //! 4. The release begins now.
 //!
