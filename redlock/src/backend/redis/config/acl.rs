@@ -24,6 +24,10 @@ const COMMANDS: [&str; 12] = [
     // versions accept and ignore it.
     "+hello",
 ];
+/// Optional: lets a batch use `MGET`, `MSETEX` and `EXISTS`. A server refuses a rule that names a
+/// command which it lacks, so the first two are given by their category. Like `SET`, the other
+/// commands of that category only reach the keys of the rule.
+const BATCHES: &str = "+@string +exists";
 /// Needed to check that the server syncs every write to its append only file.
 const TRUST_AOF: &str = "+config|get";
 /// Needed to select a database other than 0.
@@ -31,7 +35,7 @@ const DATABASE: &str = "+select";
 /// Needed behind sentinels, where a renewal waits for the replicas.
 const SENTINEL: &str = "+wait";
 
-/// Builds the minimal ACL rule, as space-separated arguments for `ACL SETUSER`.
+/// Builds the ACL rule, as space-separated arguments for `ACL SETUSER`.
 pub(crate) fn rule(config: &RedisConfig) -> String {
     let lock_keys = main_keys(&config.server.prefix);
     let mut words = vec![format!("~{lock_keys}")];
@@ -45,6 +49,7 @@ pub(crate) fn rule(config: &RedisConfig) -> String {
     }
 
     words.extend(COMMANDS.map(str::to_owned));
+    words.push(BATCHES.to_owned());
     if config.restart_guard && config.trust_aof {
         words.push(TRUST_AOF.to_owned());
     }
@@ -113,7 +118,7 @@ mod tests {
     #[test]
     fn every_setting_adds_its_own_permissions() {
         let plain = RedisConfig::new("h");
-        let commands = COMMANDS.join(" ");
+        let commands = format!("{} {BATCHES}", COMMANDS.join(" "));
         assert_eq!(rule(&plain), format!("~redlock:* ~#redlock:aux:* {commands}"));
         let guarded = plain.clone().restart_guard(true);
         let all = format!("~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top {commands}");

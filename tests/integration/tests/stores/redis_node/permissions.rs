@@ -1,4 +1,4 @@
-//! The documented ACL permissions are sufficient and minimal, and the manual lists them.
+//! The documented ACL permissions are sufficient, each has its purpose, and the manual lists them.
 
 use std::path::Path;
 
@@ -81,6 +81,12 @@ fn in_preflights_words(right: &str) -> String {
 const FOR_THE_LOG: &str = "+client|id";
 /// `hosting::redis_6_0` shows that it is needed.
 const FOR_REDIS_6_0: &str = "+hello";
+/// These only make batches cheaper, as `batches::bulk` shows.
+const FOR_BATCHES: &str = " +@string +exists";
+
+fn required_rule(config: &RedisConfig) -> String {
+    config.acl_rule().replace(FOR_BATCHES, "")
+}
 
 on_every_redis!(
     documented_permissions_cover_every_request,
@@ -104,7 +110,7 @@ fn documented_permissions_cover_every_request(redis: RedisKind) {
 fn each_missing_permission_is_named(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     for config in settings() {
-        let rule = config.acl_rule();
+        let rule = required_rule(&config);
         for right in rule.split(' ').filter(|right| *right != FOR_REDIS_6_0) {
             allow(&server, rule.split(' ').filter(|other| *other != right));
             server.command(&["FLUSHALL"]).unwrap();
@@ -124,7 +130,7 @@ fn each_missing_permission_is_named(redis: RedisKind) {
 fn preflight_names_only_the_missing_permission(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     for config in settings() {
-        let rule = config.acl_rule();
+        let rule = required_rule(&config);
         // Waiters poll without the last two.
         for right in
             rule.split(' ').filter(|right| ![FOR_THE_LOG, FOR_REDIS_6_0, "+client|tracking"].contains(right))
@@ -172,7 +178,8 @@ fn added(with: &RedisConfig, without: &RedisConfig) -> Vec<String> {
 fn manual_shows_the_acl_rule() {
     let guarded = plain().restart_guard(true);
     let rows = [
-        ("always", rights_in(&plain().acl_rule())),
+        ("always", rights_in(&required_rule(&plain()))),
+        ("for faster batches", rights_in(FOR_BATCHES)),
         ("with the restart guard", added(&guarded, &plain())),
         ("with `trustAof`", added(&guarded.clone().trust_aof(true), &guarded)),
         ("in another database", added(&plain().db(1), &plain())),
