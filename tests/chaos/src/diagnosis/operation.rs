@@ -51,6 +51,11 @@ impl<'a> Operation<'a> {
             return None;
         }
 
+        // The first argument is the number of keys, and any of them may be the lock.
+        if name == "MSETEX" {
+            return Some(Self::unknown(UNKNOWN));
+        }
+
         let (&key, rest) = arguments.split_first()?;
         let first = known_word(rest, 0);
         let second = known_word(rest, 1);

@@ -423,6 +423,12 @@ mod tests {
     }
 
     #[test]
+    fn msetex_has_an_unknown_effect() {
+        let script = LuaScript::parse("redis.call('msetex', 1, KEYS[1], ARGV[1], 'PX', 5)");
+        assert_eq!(script.operations(&["job"], &["me"]), None);
+    }
+
+    #[test]
     fn usual_scripts_are_understood() {
         let ttl = Ttl::Nanos(5_000_000);
         let cases = [
