@@ -50,6 +50,12 @@ pub(crate) struct Conditions {
     pub(crate) substitutes: BTreeMap<&'static str, &'static [&'static str]>,
     /// A mode that `redis.set_repl` refuses, such as `REPL_NONE`.
     pub(crate) refused_replication: &'static str,
+    /// A command for which `redis.acl_check_cmd` returns false.
+    pub(crate) denied_command: &'static str,
+    /// A command for which `redis.acl_check_cmd` fails.
+    pub(crate) unknown_command: &'static str,
+    /// Whether the client forbids bulk writes in a batch. It always does without the restart guard.
+    pub(crate) forbids_bulk_writes: bool,
 }
 
 pub(crate) struct Redis {
@@ -151,7 +157,9 @@ impl Redis {
         }
 
         let function = format!("local function script(redis, count_round)\n{}\nend\n", lines.join("\n"));
-        let reply = self.command(&["SCRIPT", "LOAD", &(function + include_str!("fixture/observe.lua"))]);
+        let text =
+            [include_str!("fixture/msetex.lua"), &function, include_str!("fixture/observe.lua")].concat();
+        let reply = self.command(&["SCRIPT", "LOAD", &text]);
         let hash = reply.text().unwrap();
         self.hashes.insert((self.guard, script), hash.to_owned());
         hash.to_owned()
@@ -204,7 +212,8 @@ impl Redis {
 
     pub(crate) fn reply_to_batch(&mut self, requests: &[Request]) -> Reply {
         let keys: Vec<_> = requests.iter().flat_map(Request::keys).collect();
-        self.call("batch.lua", &keys, &batch_arguments(requests))
+        let writes_in_bulk = self.guard != Guard::Off && !self.conditions.forbids_bulk_writes;
+        self.call("batch.lua", &keys, &batch_arguments(requests, writes_in_bulk))
     }
 
     /// Calls a script whose arguments are the call id and plain texts.
@@ -222,9 +231,13 @@ impl Redis {
     ) -> Reply {
         let hash = self.load(script);
         let key_count = keys.len().to_string();
-        let Conditions { clock, substitutes, refused_replication, .. } = &self.conditions;
-        let conditions =
-            json!({ "clock": clock, "substitutes": substitutes, "refused_replication": refused_replication });
+        let conditions = json!({
+            "clock": self.conditions.clock,
+            "substitutes": self.conditions.substitutes,
+            "refused_replication": self.conditions.refused_replication,
+            "denied_command": self.conditions.denied_command,
+            "unknown_command": self.conditions.unknown_command,
+        });
         let conditions = conditions.to_string();
 
         let mut words = vec![b"EVALSHA", hash.as_bytes(), key_count.as_bytes()];

@@ -13,6 +13,7 @@ macro_rules! rules {
 }
 
 mod batches;
+mod bulk;
 mod counters;
 mod guards;
 mod queues;
@@ -46,6 +47,7 @@ pub(crate) fn all() -> Vec<Rule> {
         replies::RULES,
         redis_6_0::RULES,
         batches::RULES,
+        bulk::RULES,
     ];
     modules.concat()
 }

@@ -22,6 +22,8 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::codec::server_info::{Server, field, is_at_least};
 use crate::backend::redis::codec::{keys, reply};
+use crate::backend::redis::config::RedisConfig;
+use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::Roster;
 use crate::node::Cause;
@@ -65,6 +67,25 @@ pub(crate) fn may_reply_early(server: &Server, io_threads: Option<&str>) -> bool
     let first_safe = (7, 0);
     let first_unsafe = if server.is_valkey { (9, 1) } else { (8, 1) };
     !is_at_least(&server.version, first_safe) || is_at_least(&server.version, first_unsafe)
+}
+
+/// Whether this version is recent enough to replay its AOF whatever the default user may do.
+pub(crate) fn has_unrestricted_replay(version: &str, is_valkey: bool) -> bool {
+    let first_fixed = if is_valkey { (9, 2) } else { (8, 6) };
+    is_at_least(version, first_fixed)
+}
+
+/// Whether a batch may grant locks with `MSETEX`, if the user has the permissions.
+///
+/// The signature is written with `SET`, so it does not show that `MSETEX` was replayed. Signing
+/// with `MSETEX` would not help, because any other client can sign afterwards. So the server must
+/// replay every command.
+///
+/// An older server can still get these writes, as a replica or after a downgrade. That must end in
+/// a quarantine, which needs the restart guard. Behind Sentinel, locks must survive on a replica.
+pub(crate) fn may_write_in_bulk(config: &RedisConfig, server: &Server) -> bool {
+    let is_independent = config.topology == Topology::Fixed;
+    is_independent && config.restart_guard && has_unrestricted_replay(&server.version, server.is_valkey)
 }
 
 /// A server's persistence settings.
@@ -280,6 +301,37 @@ fn parse_signature(text: &str) -> Option<AofSignature<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn server(version_fields: &str) -> Server {
+        let info = format!("{version_fields}\nrun_id:a1\nrole:master\nmaster_replid:b2\n");
+        Server::from_info(&info, &info).unwrap()
+    }
+
+    #[test]
+    fn bulk_writes_need_an_unrestricted_replay() {
+        let config = RedisConfig::new("h").restart_guard(true);
+        let on_redis = |version| may_write_in_bulk(&config, &server(&format!("redis_version:{version}")));
+        assert_eq!(
+            ["6.2.6", "7.0.15", "8.4.2", "8.6.0", "10.0.0"].map(on_redis),
+            [false, false, false, true, true]
+        );
+
+        let valkey = |version| server(&format!("redis_version:7.2.4\nvalkey_version:{version}"));
+        let on_valkey = |version| may_write_in_bulk(&config, &valkey(version));
+        assert_eq!(["8.6.0", "9.1.5", "9.2.0"].map(on_valkey), [false, false, true]);
+    }
+
+    #[test]
+    fn bulk_writes_need_a_guarded_independent_server() {
+        let server = server("redis_version:8.8.0");
+        for config in [
+            RedisConfig::new("h").restart_guard(false),
+            RedisConfig::sentinel("master", ["h"]).unwrap().restart_guard(true),
+            RedisConfig::cluster(["h"]).unwrap().restart_guard(true),
+        ] {
+            assert!(!may_write_in_bulk(&config, &server), "{config:?}");
+        }
+    }
 
     #[test]
     fn signature_needs_a_process_and_a_time() {

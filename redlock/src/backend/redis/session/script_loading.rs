@@ -56,7 +56,8 @@ impl Bundle {
         let is_guarded = config.restart_guard;
         let inputs = Arc::new(inputs);
         let sign = hash_of(&aof::script(&inputs.server));
-        let hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
+        let mut hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
+        hashes.writes_in_bulk = aof::may_write_in_bulk(config, &inputs.server);
 
         // Releases to a promoted replica use scripts without a marker, even with the restart guard.
         let has_marker = inputs.marker != Marker::Unguarded;
@@ -117,7 +118,10 @@ impl Bundle {
         let (echo, rest) = hashes.split_first()?;
         let (operations, rest) = rest.split_first_chunk()?;
         let sign = rest.first()?;
-        Some(Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded))
+
+        let mut hashes = Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded);
+        hashes.writes_in_bulk = self.hashes.writes_in_bulk;
+        Some(hashes)
     }
 }
 

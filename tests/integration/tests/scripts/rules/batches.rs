@@ -16,7 +16,7 @@ rules!(
 );
 
 #[track_caller]
-fn assert_same_as_alone(redis: &mut Redis, requests: &[Request], prepare: impl Fn(&mut Redis)) {
+pub(super) fn assert_same_as_alone(redis: &mut Redis, requests: &[Request], prepare: impl Fn(&mut Redis)) {
     redis.reset();
     prepare(redis);
     let outcomes: Vec<_> = requests.iter().map(|request| redis.send(request)).collect();
@@ -24,12 +24,12 @@ fn assert_same_as_alone(redis: &mut Redis, requests: &[Request], prepare: impl F
 
     redis.reset();
     prepare(redis);
-    assert_eq!(redis.send_batch(requests), outcomes);
-    assert_eq!(redis.contents(), contents);
+    assert_eq!(redis.send_batch(requests), outcomes, "{requests:?}");
+    assert_eq!(redis.contents(), contents, "{requests:?}");
 }
 
 /// An acquire that a batch may grant without `acquire.lua`.
-fn row(name: &'static str) -> Request {
+pub(super) fn row(name: &'static str) -> Request {
     acquire(ALICE).name(name).token(NOW)
 }
 
@@ -133,7 +133,7 @@ fn free_rows_are_granted_without_reading_their_details(redis: &mut Redis) {
 
     for rows in [rows.clone(), rows.map(|row| row.ticket(&writer_ticket(1)).deadline(NOW + 1))] {
         let keys: Vec<_> = rows.iter().flat_map(Request::keys).collect();
-        let mut arguments = batch_arguments(&rows);
+        let mut arguments = batch_arguments(&rows, false);
         let details = arguments.len() - 2;
         arguments[details].clear();
 

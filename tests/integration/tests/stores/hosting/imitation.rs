@@ -150,7 +150,8 @@ impl Service {
         if self.is_recorded {
             let source = format!("local SOURCE = [====[{script}]====]");
             let function = format!("local function script(redis, cmsgpack)\n{script}\nend");
-            return [&source, &function, include_str!("record.lua")].join("\n");
+            let msetex = include_str!("../../scripts/fixture/msetex.lua");
+            return [&source, msetex, &function, include_str!("record.lua")].join("\n");
         }
         let Self { forbidden_in_scripts, is_sharded, is_6_0, .. } = self;
         let settings =

@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::FutureExt;
 use futures::executor::block_on;
+use futures::future::join_all;
 use redlock::Protections;
 use redlock::backend::redis::RedisNode;
 use redlock::node::{
@@ -28,12 +29,14 @@ use redlock_testkit::support::{eventually, patient};
 use super::imitation::{Imitation, REDIS, REDIS_6_0, Service, connect};
 
 const RECORDED: Service = Service { is_recorded: true, ..REDIS };
+/// A version on which a client writes in bulk.
+const RECENT: Service = Service { info: &[("redis_version", "8.8.0")], ..RECORDED };
 
 #[test]
 #[ignore = "second tier: needs real time to reach every line"]
 fn scripts_do_the_same_in_lua_5_4() {
     let [usual, rare, old] =
-        [RECORDED, RECORDED, Service { is_recorded: true, ..REDIS_6_0 }].map(Service::start);
+        [RECORDED, RECENT, Service { is_recorded: true, ..REDIS_6_0 }].map(Service::start);
     // Other tests judge these replies.
     usual.conformance();
     run_rare_paths(&rare);
@@ -110,6 +113,7 @@ fn run_rare_paths(imitation: &Imitation) {
     fill_queue(imitation, &node);
     fill_shared_lock(imitation, &node);
     release_and_leave(imitation);
+    grant_in_bulk(imitation);
     for (setting, value) in [("appendonly", "yes"), ("appendfsync", "always")] {
         imitation.server().command(&["CONFIG", "SET", setting, value]).unwrap();
     }
@@ -197,6 +201,33 @@ fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
         assert!(is_granted(&block_on(Arc::clone(node).extend(renewal))));
     }
     imitation.server().command(&["CONFIG", "SET", "maxmemory", "0"]).unwrap();
+}
+
+/// Sends a run of acquires with a used name and a repeated one, and then a run of releases.
+fn grant_in_bulk(imitation: &Imitation) {
+    let env = real_env().unwrap();
+    let node = RedisNode::start(imitation.config(), Arc::clone(&env), Protections::default()).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
+    imitation.server().command(&["SET", "#redlock:aux:{redlock:bulk-1}", "7"]).unwrap();
+
+    // This runs on the I/O thread, which cannot flush the batch meanwhile.
+    let (task, votes) = async move {
+        let votes = [0, 1, 2, 3, 4, 5, 6, 7, 8, 8].map(|number| {
+            let lock = format!("bulk-{number}");
+            let mut fenced = request(&lock, 1, LockMode::Exclusive);
+            fenced.fence = Some(Fence::new(now(), 1, RETENTION));
+            fenced.place = Some(QueuePlace::new(name(lock), Ticket::new(1, 0)));
+            Arc::clone(&node).acquire(fenced)
+        });
+        let votes = join_all(votes).await;
+
+        let release = |number| ReleaseRequest::new(name(format!("bulk-{number}")), owner(1), None);
+        join_all((0..=8).map(|number| Arc::clone(&node).release(release(number)))).await;
+        votes
+    }
+    .remote_handle();
+    env.spawn(Box::pin(task));
+    assert!(block_on(votes).iter().all(is_granted));
 }
 
 /// Releases a lock that was waited for: alone, and in a batch.

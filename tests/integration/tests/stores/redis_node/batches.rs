@@ -4,6 +4,8 @@
 //! A proxy changes the scripts while they are loaded. It fixes their clock, and may plant a fault
 //! in `batch.lua`.
 
+mod bulk;
+
 use std::sync::mpsc;
 
 use futures::FutureExt;
@@ -14,6 +16,7 @@ use redlock::node::{
     Description, Fence, Incarnation, Mark, MarkRequest, NodeSetConfig, QueuePlace, Raise, ReleaseRequest,
     Ticket,
 };
+use redlock::testing::servers::RedisOptions;
 use redlock_testkit::asking::{RETENTION, Vote, acquisition, extension, from_now, raising};
 use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::redis_kind::RedisKind;
@@ -52,6 +55,10 @@ fn batch_equals_single_scripts(redis: RedisKind) {
         for seed in 0..seeds {
             assert_eq!(fixture.in_batches(seed), fixture.one_by_one(seed), "{state:?}, seed {seed}");
         }
+        if state == Admitted {
+            let calls = bulk::calls(&fixture.server, "msetex");
+            assert!(if bulk::has_bulk_writes(&fixture.server) { calls > 30 } else { calls == 0 }, "{calls}");
+        }
     }
 }
 
@@ -84,18 +91,13 @@ fn comparison_catches_planted_faults() {
 #[test]
 fn releases_share_one_command() {
     let fixture = Fixture::start(RedisKind::Installed, Admitted, ("", ""));
-    let releases = (0..20).map(|number| {
-        let lock = number.to_string();
-        assert!(is_granted(&acquire(&fixture.single, &lock, number, 60_000)));
-        let request = ReleaseRequest::new(name(lock), owner(number), None);
-        Arc::clone(&fixture.batching)
-            .release(request)
-            .map(|reply| reply.unwrap().was_held.to_string())
-            .boxed()
-    });
+    for number in 0..20 {
+        assert!(is_granted(&acquire(&fixture.single, &number.to_string(), number, 60_000)));
+    }
+
     say(&fixture.server, &["CONFIG", "RESETSTAT"]);
-    assert_eq!(fixture.send_together(releases.collect()), ["true"; 20]);
-    assert!(say(&fixture.server, &["INFO", "commandstats"]).contains("cmdstat_del:calls=1,"));
+    fixture.release_all(20);
+    assert_eq!(bulk::calls(&fixture.server, "del"), 1);
 }
 
 /// A request that is sent at its first poll, and its reply as text.
@@ -114,8 +116,12 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn start(redis: RedisKind, state: State, (right, wrong): (&'static str, &'static str)) -> Self {
-        let server = Arc::new(redis.options().clock_shim(clock_shim()).start().unwrap());
+    fn start(redis: RedisKind, state: State, fault: (&'static str, &'static str)) -> Self {
+        Self::start_with(redis.options(), state, fault)
+    }
+
+    fn start_with(options: RedisOptions, state: State, (right, wrong): (&'static str, &'static str)) -> Self {
+        let server = Arc::new(options.clock_shim(clock_shim()).start().unwrap());
         server.slew_clock(-1_000_000).unwrap();
         let seconds: u64 = server.command(&["TIME"]).unwrap().texts()[0].parse().unwrap();
         let (incarnation, floor) = (Incarnation::new(7), (seconds + 3) * SECOND);
@@ -125,7 +131,7 @@ impl Fixture {
             _ => Mark::Init { incarnation, floor },
         };
         let request = MarkRequest::new(NodeSetConfig::new(1, 0, 1, 1, millis(60_000)), mark);
-        block_on(connected(config(&server).restart_guard(true)).mark(request)).unwrap();
+        block_on(connected(admin(&server).restart_guard(true).trust_aof(true)).mark(request)).unwrap();
 
         let (proxy, weak) = (HostileServer::before(&server), Arc::downgrade(&server));
         proxy.behave(move |request| {
@@ -164,6 +170,18 @@ impl Fixture {
         block_on(join_all(told.recv().unwrap()))
     }
 
+    /// Frees the first `count` locks in one batch. The number of each is also its owner.
+    fn release_all(&self, count: u8) {
+        let requests = (0..count).map(|number| {
+            let request = ReleaseRequest::new(name(number.to_string()), owner(number), None);
+            Arc::clone(&self.batching)
+                .release(request)
+                .map(|reply| reply.unwrap().was_held.to_string())
+                .boxed()
+        });
+        assert_eq!(self.send_together(requests.collect()), vec!["true"; count.into()]);
+    }
+
     fn in_batches(&self, seed: u64) -> (Vec<String>, Vec<String>) {
         (self.send_together(self.prepare(&self.batching, seed)), self.take_keys())
     }
@@ -174,15 +192,21 @@ impl Fixture {
 
     /// Writes the keys of a seed, and returns its requests.
     fn prepare(&self, node: &Arc<RedisNode>, seed: u64) -> Vec<Request> {
-        let mut draw = Draw { random: StdRng::seed_from_u64(seed), now: self.now };
+        // Only long runs of usual requests share their commands.
+        let calm = if seed % 5 == 3 { 10 } else { 1 };
+        let mut draw = Draw { random: StdRng::seed_from_u64(seed), now: self.now, calm };
         // The largest size needs two batches.
-        let size = if seed % 50 == 49 { 200 } else { draw.any(&[1, 2, 4, 8, 16]) };
+        let size = match seed % 50 {
+            49 => 200,
+            _ if calm > 1 => 24,
+            _ => draw.any(&[1, 2, 4, 8, 16]),
+        };
         let names = draw.any(&[2, size, size]);
         let keys: String = (0..names).map(|lock| draw.keys(lock)).collect();
         say(&self.server, &["EVAL", &format!("local call = redis.call {keys}"), "0"]);
         let (has_tickets, mut is_release) = (draw.any(&[true, true, false]), false);
         let requests = (0..size).map(|_| {
-            is_release ^= draw.random.random_ratio(1, if is_release { 3 } else { 5 });
+            is_release ^= draw.random.random_ratio(1, calm * if is_release { 3 } else { 5 });
             let lock = draw.random.random_range(0..names);
             draw.request(Arc::clone(node), lock, is_release, has_tickets)
         });
@@ -209,6 +233,8 @@ impl Fixture {
 struct Draw {
     random: StdRng,
     now: u64,
+    /// Unusual values are this many times rarer.
+    calm: u32,
 }
 
 impl Draw {
@@ -217,7 +243,7 @@ impl Draw {
     }
 
     fn usually<T: Clone>(&mut self, usual: T, others: &[T]) -> T {
-        if self.random.random_ratio(1, 10) { self.any(others) } else { usual }
+        if self.random.random_ratio(1, 10 * self.calm) { self.any(others) } else { usual }
     }
 
     /// Lua that writes the keys of a lock. Its number is also its usual owner.
@@ -248,7 +274,7 @@ impl Draw {
     /// A hint, sometimes on either side of the floor or of an end of the clamp.
     fn hint(&mut self) -> u64 {
         let edges = [self.now - SECOND - 1, self.now - SECOND / 2, self.now + SECOND - SPAN + 1];
-        let hint = if self.random.random_ratio(1, 5) { self.any(&edges) } else { self.now };
+        let hint = if self.random.random_ratio(1, 5 * self.calm) { self.any(&edges) } else { self.now };
         hint + self.any(&[0, 1])
     }
 

@@ -62,8 +62,10 @@ fn substitute(script: &mut String, mut code: &str, constants: &Constants) {
 
 fn included(line: &str) -> Option<&'static str> {
     match line.strip_prefix("-- include: ")? {
+        "lib/bulk.lua" => Some(include_str!("lib/bulk.lua")),
         "lib/counter.lua" => Some(include_str!("lib/counter.lua")),
         "lib/holder.lua" => Some(include_str!("lib/holder.lua")),
+        "lib/permissions.lua" => Some(include_str!("lib/permissions.lua")),
         "lib/queue.lua" => Some(include_str!("lib/queue.lua")),
         "lib/readers.lua" => Some(include_str!("lib/readers.lua")),
         "lib/token.lua" => Some(include_str!("lib/token.lua")),

@@ -4,7 +4,7 @@
 local keys, values = ...
 
 local pcall, decode = pcall, cmsgpack.unpack
-local batch_id, runs, ttl, keep, span, has_tickets, details_length, deadline, first, last = decode(values[#values])
+local batch_id, runs, ttl, keep, span, has_tickets, details_length, deadline, first, last, writes_in_bulk = decode(values[#values])
 
 -- The batch's reply carries the call id, so the individual operations leave it out.
 local id, success = 0, now
@@ -14,20 +14,33 @@ local id, success = 0, now
 local may_grant = ttl and now <= deadline and marker == MARKER and FLOOR and first > FLOOR
 may_grant = may_grant and first >= now - MAX_HINT_SKEW and last <= now + MAX_HINT_SKEW
 
--- The fast path of acquire.lua. Returns nothing if the full script has to run instead.
-local function grant(key, counter_key, queue_key, owner, token_text)
-    if not may_grant or has_tickets and redis.pcall('GET', queue_key) then return end
-    if not call('SET', key, owner, 'NX', 'PX', ttl) then return end
-    -- include: lib/token.lua
+-- The fast path of acquire.lua, which is only created if the guards have passed. Returns nothing if
+-- the full script has to run instead.
+local grant
+if may_grant then
+    local function fast_path(key, counter_key, queue_key, owner, token_text)
+        if has_tickets and redis.pcall('GET', queue_key) then return end
+        if not call('SET', key, owner, 'NX', 'PX', ttl) then return end
+        -- include: lib/token.lua
+    end
+    grant = fast_path
 end
 
 -- Releases `count` locks with one DEL, if each is held by its expected owner. Returns true if it
 -- did.
 local function free_all(key_at, value_at, count)
-    for offset = 0, count - 1 do
-        if call('GET', keys[key_at + offset]) ~= values[value_at + offset] then return end
+    local unpack = table.unpack or unpack
+    local last_at, holders = key_at + count - 1, false
+    if count >= MIN_BULK then
+        -- include: lib/permissions.lua
+        holders = may_run('MGET', keys[key_at]) and call('MGET', unpack(keys, key_at, last_at))
     end
-    return call('DEL', (table.unpack or unpack)(keys, key_at, key_at + count - 1)) == count
+
+    for offset = 0, count - 1 do
+        local holder = holders and holders[offset + 1] or call('GET', keys[key_at + offset])
+        if holder ~= values[value_at + offset] then return end
+    end
+    return call('DEL', unpack(keys, key_at, last_at)) == count
 end
 
 -- Returns the operations' scripts as functions. Most batches do not need them, so they are created
@@ -57,17 +70,27 @@ local replies, done, rows, key_at, value_at = {}, 0, 0, 1, 1
 for run = 1, #runs, 2 do
     local kind, count = runs[run], runs[run + 1]
     if kind == RUN_OF_ROWS then
+        local width, granted_rows = has_tickets and 3 or 2, false
+        if writes_in_bulk and may_grant and count >= MIN_BULK then
+            -- include: lib/bulk.lua
+            local has_returned, granted = pcall(grant_all)
+            granted_rows = has_returned and granted
+        end
+
         for index = done + 1, done + count do
-            local key, counter_key, queue_key = keys[key_at], keys[key_at + 1], keys[key_at + 2]
-            local owner, text = values[value_at], values[value_at + 1]
-            local _, reply = pcall(grant, key, counter_key, queue_key, owner, text)
-            if not reply then
-                local details = string.sub(values[#values - 1], rows * details_length + 1, (rows + 1) * details_length)
-                local acquire, ends, token, ticket = load_scripts().acquire, decode(details)
-                _, reply = pcall(acquire, key, counter_key, queue_key, owner, ttl, ends, keep, text, token, span, ticket)
+            if not (granted_rows and granted_rows[index]) then
+                local key, counter_key, queue_key = keys[key_at], keys[key_at + 1], keys[key_at + 2]
+                local owner, text = values[value_at], values[value_at + 1]
+                local _, reply
+                if grant then _, reply = pcall(grant, key, counter_key, queue_key, owner, text) end
+                if not reply then
+                    local details = string.sub(values[#values - 1], rows * details_length + 1, (rows + 1) * details_length)
+                    local acquire, ends, token, ticket = load_scripts().acquire, decode(details)
+                    _, reply = pcall(acquire, key, counter_key, queue_key, owner, ttl, ends, keep, text, token, span, ticket)
+                end
+                if reply ~= success then replies[index] = reply.err or reply end
             end
-            if reply ~= success then replies[index] = reply.err or reply end
-            rows, key_at, value_at = rows + 1, key_at + (has_tickets and 3 or 2), value_at + 2
+            rows, key_at, value_at = rows + 1, key_at + width, value_at + 2
         end
     elseif kind == RUN_OF_RELEASES then
         local _, are_freed = pcall(free_all, key_at, value_at, count)

@@ -44,6 +44,8 @@ pub(crate) struct Hashes {
     pub(crate) sign: Str,
     /// The hash of `echo.lua`.
     pub(crate) echo: Str,
+    /// Whether the batches for this process may grant locks with `MSETEX`.
+    pub(crate) writes_in_bulk: bool,
     is_guarded: bool,
 }
 
@@ -59,13 +61,13 @@ enum OperationHashes {
 impl Hashes {
     /// Uses the hashes that the server has reported.
     pub(crate) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
-        Self { operations: OperationHashes::Reported(hashes), sign, echo, is_guarded }
+        Self { operations: OperationHashes::Reported(hashes), sign, echo, writes_in_bulk: false, is_guarded }
     }
 
     /// Computes the hash of each operation on first use.
     pub(crate) fn lazy(inputs: Arc<ScriptInputs>, [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
         let operations = OperationHashes::Lazy { inputs, cache: Default::default() };
-        Self { operations, sign, echo, is_guarded }
+        Self { operations, sign, echo, writes_in_bulk: false, is_guarded }
     }
 
     pub(crate) fn of(&self, script: Script) -> &Str {

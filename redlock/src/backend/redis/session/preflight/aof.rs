@@ -2,7 +2,9 @@
 
 use super::Readings;
 use crate::backend::redis::codec::server_info::{field, is_at_least, version};
-use crate::backend::redis::session::aof::{REPAIR_LIMIT, dropped_commands, ignores_failed_sync};
+use crate::backend::redis::session::aof::{
+    REPAIR_LIMIT, dropped_commands, has_unrestricted_replay, ignores_failed_sync,
+};
 use crate::node::{AofDefect, AofSetup, Code, Finding, SettingsAccess};
 use crate::protocol::safety::aof::AofVerdict;
 
@@ -109,8 +111,7 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<Finding> {
 /// Whether this version applies the default user's permissions when it replays its AOF. That is
 /// true of Redis 7.0 to 8.4, and of Valkey before 9.2.
 pub(super) fn replays_as_default_user(version: &str, is_valkey: bool) -> bool {
-    let first_fixed = if is_valkey { (9, 2) } else { (8, 6) };
-    is_at_least(version, (7, 0)) && !is_at_least(version, first_fixed)
+    is_at_least(version, (7, 0)) && !has_unrestricted_replay(version, is_valkey)
 }
 
 /// Whether a user with these ACL rules may run the commands in the AOF. `None` if the rules allow

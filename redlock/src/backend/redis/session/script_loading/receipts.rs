@@ -24,7 +24,7 @@ use crate::protections::Protections;
 /// A hash that identifies this build's scripts without having to render them. The crate's version
 /// is not enough, because different builds from git can share it. After a script has changed, the
 /// test `revision_matches_the_scripts` prints the new value.
-const REVISION: &str = "41be1b51aa000c7e1c7f7957d9a141082c367776";
+const REVISION: &str = "67c8608069fd4a5a499c1cee615585d10bdb1135";
 
 impl Bundle {
     /// The text of the receipt. It names the scripts by their [`REVISION`] and their inputs,

@@ -5,13 +5,14 @@
 //!
 //! | [`Run`] | values of each operation | shortcut on the server |
 //! |---|---|---|
-//! | rows | the owner, and the counter's text | The guards run once for the batch, and nothing is unpacked |
-//! | releases | the owner | One `DEL` for the run |
+//! | rows | the owner, and the counter's text | The guards run once for the batch, and nothing is unpacked. The free rows share their commands, if `scripts/lib/bulk.lua` may run |
+//! | releases | the owner | One `DEL` for the run, and one `MGET` if the user may |
 //! | entries | packed: the operation's number, the number of its keys, and its arguments | |
 //!
 //! Two packed values follow. The *details* hold each row's deadline, token and ticket, and are only
 //! read if a row falls back to `acquire.lua`. The *summary* holds the call id, the runs, the rows'
-//! shared [`Settings`], their earliest deadline, and their range of tokens.
+//! shared [`Settings`], their earliest deadline, their range of tokens, and whether they may be
+//! written in bulk.
 
 use fred::bytes_utils::Str;
 
@@ -35,6 +36,7 @@ const INSPECTION_WEIGHT: usize = 2;
 pub(super) struct Batch {
     hash: Str,
     guard_keys: &'static [&'static str],
+    writes_in_bulk: bool,
     call: Call,
     size: usize,
     /// The size that counts towards [`MAX_OPERATIONS`].
@@ -125,6 +127,7 @@ impl Batch {
         if self.size == 0 {
             self.hash = request.hashes.of(Script::Batch).clone();
             self.guard_keys = request.hashes.guard_keys(Script::Batch);
+            self.writes_in_bulk = request.hashes.writes_in_bulk;
         }
         self.size += 1;
         self.weight += if matches!(request.operation, Operation::Inspect) { INSPECTION_WEIGHT } else { 1 };
@@ -207,6 +210,7 @@ impl Batch {
             summary.number(earliest_deadline);
             summary.number(first_token);
             summary.number(last_token);
+            summary.boolean(self.writes_in_bulk);
             self.call.values.push(&[&self.details]);
             self.details.clear();
         }

@@ -9,6 +9,8 @@ local MAX_HINT_SKEW = 1000000
 local MAX_COUNTER = 9007199254740991
 -- The reply of PTTL for a key that never expires.
 local NO_EXPIRY = -1
+-- The shortest run of a batch for which commands with many keys are cheaper than single ones.
+local MIN_BULK = 8
 -- The length of an owner token.
 local OWNER_LENGTH = 40
 -- A tombstone is a fixed prefix, followed by the start of the revoked owner's token.
