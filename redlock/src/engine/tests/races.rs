@@ -95,6 +95,22 @@ fn extension_does_not_bring_back_the_previous_value() {
 }
 
 #[test]
+fn permit_that_no_waiter_takes_is_released_before_the_call_returns() {
+    at_every_point(|race| {
+        let semaphore = race.client().semaphore(NAME, 2);
+        let [first, second] = [(); 2].map(|()| race.sim.block_on(semaphore.acquire()).unwrap());
+        let mut waiter = Box::pin(semaphore.acquire());
+        assert!(waiter.as_mut().now_or_never().is_none());
+
+        // Only a call that waits for the node learns that its key is gone.
+        race.node.flush();
+        let (first, second) = race.run(first.release(), second.release());
+
+        assert!(first.is_ok() != second.is_ok(), "{first:?}, {second:?}");
+    });
+}
+
+#[test]
 fn resigning_leader_stays_healthy() {
     at_every_point(|race| {
         let (election, leadership) = race.leader();

@@ -17,8 +17,8 @@ impl Waiters for LocalQueues {
         self.has_unserved_waiter(key)
     }
 
-    fn offer(&self, guard: Box<LeaseGuard>) {
-        drop(self.try_offer(guard));
+    fn offer(&self, guard: Box<LeaseGuard>) -> Option<Box<LeaseGuard>> {
+        self.try_offer(guard).err()
     }
 
     fn on_hold_ended(&self, guard: &LeaseGuard, hold: &HoldHandle, disposal: Disposal) -> NextTurn {

@@ -166,7 +166,7 @@ impl Holding {
         }
     }
 
-    /// A token by which a revoker recognises this holder, whichever nodes reply to it. Without all
+    /// A token by which a revoker recognises this holder, if the same nodes reply to it. Without all
     /// replies, `token` may come from a node that lags behind.
     pub(crate) fn identifying_token(&self) -> Option<FencingToken> {
         let greatest = self.counters.first().copied().and_then(FencingToken::new);

@@ -72,6 +72,11 @@ impl LeaseMachine {
         }
         let Some(handoffs) = self.handoffs else { return Disposal::Release };
 
+        // Work that was forced to end counts as a loss, which a handoff would hide.
+        if self.given_up().is_some() {
+            return Disposal::Release;
+        }
+
         // Give other processes a turn once the lease has run out of handoffs, or is too old for
         // another one.
         let protections = &self.session.protections;

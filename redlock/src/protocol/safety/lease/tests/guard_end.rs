@@ -32,6 +32,15 @@ fn tokens_outrank_a_delay_and_a_delay_outranks_a_waiter() {
 }
 
 #[test]
+fn forced_end_is_reported_although_a_caller_waits() {
+    let mut lease = after(PLAIN, &[Event::RenewalFailed, Event::CutShort]);
+    let actions = lease.handle(Event::EndGuard(GuardEnd { has_waiter: true, ..NO_FACTS }), at(0));
+
+    assert_eq!(actions.outcome, RELEASE);
+    assert!(matches!(actions.change, Some(Change::GivenUp(_))), "{:?}", actions.change);
+}
+
+#[test]
 fn tokens_that_outlive_their_guard_are_asked_to_stop() {
     let mut lease = delivered(PLAIN);
     let _ = lease.handle(Event::EndGuard(GuardEnd { has_tokens: true, ..NO_FACTS }), at(0));
