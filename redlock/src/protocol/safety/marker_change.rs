@@ -157,7 +157,6 @@ fn with_config<'a>(stored: StoredMarker, config: &'a NodeSetConfig) -> NewMarker
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::marker::marker_text::{self, Text, parse};
 
     const MAX_TTL: Duration = Duration::from_secs(30);
     const UNTIL: u64 = 1_700_000_030_302_000;
@@ -166,23 +165,25 @@ mod tests {
         NodeSetConfig::new(0xfeed, 0, 3, 2, MAX_TTL)
     }
 
-    fn quarantined() -> Text {
-        let head = marker_text::head(Incarnation::new(0xabc), &config());
-        parse(&format!("{head} 1700000000000000 {UNTIL} - - 0a1b cdef")).unwrap()
+    fn quarantined() -> StoredMarker {
+        let born = 1_700_000_000_000_000;
+        StoredMarker {
+            marker: Marker::from_stored(Incarnation::new(0xabc), config(), born..UNTIL, None),
+            born,
+        }
     }
 
     /// Applies `mark`. Returns the new marker as the next client would read it, and the earliest
     /// time at which it may be written.
-    fn after(text: &Text, mark: Mark) -> Option<(Text, Option<u64>)> {
+    fn after(stored: &StoredMarker, mark: Mark) -> Option<(StoredMarker, Option<u64>)> {
         let request = MarkRequest::new(config(), mark);
-        let new = changed(&request, Some(text.stored()), Duration::ZERO)?;
+        let new = changed(&request, Some(*stored), Duration::ZERO)?;
         let QuarantineTimes::Fixed { start: born, end: until } = new.times else {
             panic!("the change starts a new quarantine")
         };
-        let (head, floor) = (marker_text::head(new.incarnation, new.config), marker_text::floor(new.floor));
-        let written = format!("{head} {born} {until} {floor} - 0a1b cdef");
-        assert_eq!(written.split(' ').count(), 13, "as many fields as every client reads");
-        Some((parse(&written).unwrap(), new.not_before))
+
+        let marker = Marker::from_stored(new.incarnation, *new.config, born..until, new.floor);
+        Some((StoredMarker { marker, born }, new.not_before))
     }
 
     #[test]
@@ -227,11 +228,21 @@ mod tests {
         for floor in [6, 8] {
             for mark in [Mark::Admit { floor }, Mark::Raise { floor }, Mark::Init { incarnation, floor }] {
                 let request = MarkRequest::new(config(), mark);
-                let new = changed(&request, Some(stored.stored()), Duration::ZERO).unwrap();
+                let new = changed(&request, Some(stored), Duration::ZERO).unwrap();
                 assert_eq!(new.floor, Some(floor.max(7)), "{mark:?}");
                 assert_eq!(new.incarnation, stored.marker.incarnation, "{mark:?}");
             }
         }
+    }
+
+    #[test]
+    fn new_quarantine_has_no_floor_and_lasts_for_the_rest_of_its_time() {
+        let incarnation = Incarnation::new(1);
+        let request = MarkRequest::new(config(), Mark::Quarantine { incarnation, lasts: MAX_TTL });
+        let new = changed(&request, Some(quarantined()), MAX_TTL / 3).unwrap();
+
+        assert_eq!((new.incarnation, new.floor), (incarnation, None));
+        assert!(matches!(new.times, QuarantineTimes::FromNow(lasts) if lasts == MAX_TTL * 2 / 3));
     }
 
     #[test]
@@ -240,6 +251,6 @@ mod tests {
         let init = Mark::Init { incarnation: Incarnation::new(1), floor: 0 };
         let request = MarkRequest::new(NodeSetConfig { fleet: 1, ..config() }, init);
 
-        assert!(changed(&request, Some(founded.stored()), Duration::ZERO).is_none());
+        assert!(changed(&request, Some(founded), Duration::ZERO).is_none());
     }
 }
