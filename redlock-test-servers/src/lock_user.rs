@@ -9,7 +9,7 @@ pub(super) const NAME: &str = "locker";
 /// What `RedisConfig::acl_rule` returns for the default prefix with the restart guard. A test of
 /// the library compares the two.
 const RULE: &str = "~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha \
-    +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello +@string +exists";
+    +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello +mget +exists";
 
 /// The default permissions of this user. Periodic jobs on several servers need `+scan`.
 pub(super) fn documented_permissions(trust_aof: bool) -> String {

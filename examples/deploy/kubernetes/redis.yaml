@@ -52,7 +52,7 @@ stringData:
   # - admin: People who follow the runbook with redis-cli.
   users.acl: |
     user default off ~* +@all
-    user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello +@string +exists +config|get +scan
+    user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello +mget +exists +config|get +scan
     user admin reset on >CHANGE-ME-TOO ~* +@all
 ---
 apiVersion: v1

@@ -390,6 +390,7 @@ fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig
     let trusts_aof = settings.trust_aof && !settings.is_read_only;
     let mut config = config.restart_guard(settings.restart_guard).trust_aof(trusts_aof);
     config.expects_config_get = settings.restart_guard && settings.trust_aof;
+    config.allow_eviction = settings.allow_eviction;
     config.is_max_ttl_stated = settings.max_ttl_source.is_stated();
     config.fast_round_trip = Some(fast_round_trip(settings.node_timeout(settings.ttl)));
     config

@@ -55,6 +55,8 @@ pub struct RedisConfig {
     /// Whether preflight assumes that the ACL user may run `CONFIG GET`. Unlike `trust_aof`, which
     /// needs that command, this stays set for a read-only client.
     pub(crate) expects_config_get: bool,
+    /// Whether the client accepts a server that evicts keys.
+    pub(crate) allow_eviction: bool,
     /// The longest round trip that preflight accepts without a warning. `None` for a Cluster, and
     /// for a node that was started without a builder. Their handshakes always measure twice.
     pub(crate) fast_round_trip: Option<Duration>,
@@ -92,6 +94,7 @@ impl RedisConfig {
             restart_guard: false,
             trust_aof: false,
             expects_config_get: false,
+            allow_eviction: false,
             fast_round_trip: None,
             quarantine: QuarantineTimer::with_defaults(None),
             is_max_ttl_stated: false,

@@ -24,10 +24,10 @@ const COMMANDS: [&str; 12] = [
     // versions accept and ignore it.
     "+hello",
 ];
-/// Optional: lets a batch use `MGET`, `MSETEX` and `EXISTS`. A server refuses a rule that names a
-/// command which it lacks, so the first two are given by their category. Like `SET`, the other
-/// commands of that category only reach the keys of the rule.
-const BATCHES: &str = "+@string +exists";
+/// Optional: lets a batch read many keys at once. `+msetex` is left to the operator, because a server
+/// refuses a rule that names a command which it lacks. Its category would be valid everywhere, but
+/// Redis 8.4.0 does not check all keys of `MSETEX` against the rule's patterns.
+const BATCHES: &str = "+mget +exists";
 /// Needed to check that the server syncs every write to its append only file.
 const TRUST_AOF: &str = "+config|get";
 /// Needed to select a database other than 0.

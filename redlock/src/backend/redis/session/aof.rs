@@ -84,6 +84,11 @@ pub(crate) fn has_unrestricted_replay(version: &str, is_valkey: bool) -> bool {
 /// An older server can still get these writes, as a replica or after a downgrade. That must end in
 /// a quarantine, which needs the restart guard. Behind Sentinel, locks must survive on a replica.
 pub(crate) fn may_write_in_bulk(config: &RedisConfig, server: &Server) -> bool {
+    // A bulk write recreates the marker. To a cache, it then looks like a key that is seldom used.
+    if config.allow_eviction {
+        return false;
+    }
+
     let is_independent = config.topology == Topology::Fixed;
     is_independent && config.restart_guard && has_unrestricted_replay(&server.version, server.is_valkey)
 }
@@ -322,9 +327,13 @@ mod tests {
     }
 
     #[test]
-    fn bulk_writes_need_a_guarded_independent_server() {
+    fn bulk_writes_need_a_guarded_independent_server_that_keeps_its_keys() {
         let server = server("redis_version:8.8.0");
+        let mut evicting = RedisConfig::new("h").restart_guard(true);
+        evicting.allow_eviction = true;
+
         for config in [
+            evicting,
             RedisConfig::new("h").restart_guard(false),
             RedisConfig::sentinel("master", ["h"]).unwrap().restart_guard(true),
             RedisConfig::cluster(["h"]).unwrap().restart_guard(true),

@@ -49,7 +49,7 @@ pub(crate) enum Disposal {
 }
 
 /// How the renewals of a lease are going.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Standing {
     /// The validity that is left, if that is no more than the stop margin.
     left_of_margin: Option<Duration>,

@@ -55,7 +55,7 @@ impl Round {
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
         // Raise counters only if a quorum has granted in time, but too few nodes store the token
         // yet.
-        if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
+        if !self.votes.has_quorum() || self.is_late(now, protections) || self.token(protections).is_some() {
             return;
         }
         let Kind::Acquire { fencing: Some(fencing), raised } = &mut self.kind else { return };
@@ -113,11 +113,6 @@ impl Round {
             Kind::Extend { before } if protections.extend_in_time() => now >= self.valid_until.min(before),
             Kind::Extend { .. } => now >= self.valid_until,
         }
-    }
-
-    /// Whether the round needs a fencing token that is not yet stored on a quorum.
-    fn awaits_token(&self, protections: &Protections) -> bool {
-        self.is_fenced() && self.token(protections).is_none()
     }
 
     fn is_fenced(&self) -> bool {

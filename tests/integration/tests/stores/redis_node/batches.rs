@@ -122,6 +122,9 @@ impl Fixture {
 
     fn start_with(options: RedisOptions, state: State, (right, wrong): (&'static str, &'static str)) -> Self {
         let server = Arc::new(options.clock_shim(clock_shim()).start().unwrap());
+        if bulk::has_bulk_writes(&server) {
+            say(&server, &["ACL", "SETUSER", "locker", "+msetex"]);
+        }
         server.slew_clock(-1_000_000).unwrap();
         let seconds: u64 = server.command(&["TIME"]).unwrap().texts()[0].parse().unwrap();
         let (incarnation, floor) = (Incarnation::new(7), (seconds + 3) * SECOND);

@@ -82,7 +82,7 @@ const FOR_THE_LOG: &str = "+client|id";
 /// `hosting::redis_6_0` shows that it is needed.
 const FOR_REDIS_6_0: &str = "+hello";
 /// These only make batches cheaper, as `batches::bulk` shows.
-const FOR_BATCHES: &str = " +@string +exists";
+const FOR_BATCHES: &str = " +mget +exists";
 
 fn required_rule(config: &RedisConfig) -> String {
     config.acl_rule().replace(FOR_BATCHES, "")

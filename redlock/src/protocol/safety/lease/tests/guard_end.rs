@@ -7,7 +7,10 @@ const DELAYED: Terms = Terms { takeover_delay: SECOND, ..PLAIN };
 
 /// Ends the guard of `lease`, whose lock also has the lease `other` in another group of nodes.
 fn end_beside(lease: &mut LeaseMachine, other: &LeaseMachine, millis: u64) -> Outcome {
-    let groups = lease.standing(0, at(millis)).and(other.standing(0, at(millis)));
+    let [own, theirs] = [&*lease, other].map(|lease| lease.standing(0, at(millis)));
+    let groups = own.and(theirs);
+    assert_eq!(groups, theirs.and(own), "the order of the groups matters");
+
     lease.handle(Event::EndGuard(GuardEnd { groups: Some(groups), ..NO_FACTS }), at(millis)).outcome
 }
 
@@ -51,6 +54,14 @@ fn tokens_that_outlive_their_guard_are_asked_to_stop() {
 }
 
 #[test]
+fn guard_that_leaves_tokens_in_an_outage_has_not_failed() {
+    let mut lease = after(PLAIN, &[Event::RenewalFailed]);
+    let _ = lease.handle(Event::EndGuard(GuardEnd { has_tokens: true, ..NO_FACTS }), at(0));
+
+    assert_eq!(lease.work(0).verdict(), Some(Verdict::Voluntary));
+}
+
+#[test]
 fn stop_margin_of_one_group_delays_the_release_in_the_other() {
     let mut healthy = delivered(PLAIN);
     renew(&mut healthy, 5_000);
@@ -58,6 +69,7 @@ fn stop_margin_of_one_group_delays_the_release_in_the_other() {
 
     assert_eq!(end_beside(&mut healthy.clone(), &late, MARGIN - 1), RELEASE);
     assert_eq!(end_beside(&mut healthy.clone(), &late, VALID), RELEASE);
+    assert_eq!(end_beside(&mut healthy.clone(), &after(PLAIN, &[Event::Drop]), MARGIN), RELEASE);
     assert_eq!(end_beside(&mut healthy, &late, MARGIN), release_at(at(VALID)));
     assert!(!healthy.waits_for_dropped_step());
 }

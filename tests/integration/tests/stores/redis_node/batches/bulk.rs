@@ -75,8 +75,8 @@ fn bulk_commands_follow_the_permissions(redis: RedisKind) {
     assert_eq!(fixture.cycle(), [writes, reads]);
 
     for (change, expected) in [
-        (&["-@string", "-exists", "+get", "+set"][..], [false, false]),
-        (&["+@string"], [false, reads]),
+        (&["-mget", "-exists"][..], [false, false]),
+        (&["+mget"], [false, reads]),
         (&["+exists", "-mget"], [false, false]),
         (&["-@string", "+get", "+set", "+mget"], [false, reads]),
         (&["+@string"], [writes, reads]),
