@@ -1,9 +1,11 @@
 //! The calls of the library, on a client that is connected.
 
+use std::future::pending;
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use redlock::{Lock, Locks};
+use futures::{FutureExt as _, TryFutureExt as _};
+use redlock::{Lock, Locks, Step};
+use tokio::sync::Notify;
 
 use super::Bench;
 use crate::Result;
@@ -19,6 +21,7 @@ pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
     count_acquires(bench, &locks, &other).await?;
     count_last_permit(bench, &locks, &other).await?;
     count_guards(bench, &locks).await?;
+    count_long_locks(bench, &locks).await?;
     count_elections(bench, &locks).await?;
     count_periods(bench, &locks).await?;
     count_queries(bench, &locks).await
@@ -67,6 +70,36 @@ async fn count_guards(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
     bench.row("`release`", release).await
 }
 
+async fn count_long_locks(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
+    for seconds in [2, 60] {
+        let step = async |name: &str| {
+            let guard = locks.lock(name).acquire().await?;
+            bench.count(guard.long_step(Duration::from_secs(seconds)).map_ok(Step::done)).await
+        };
+        bench.row(&format!("`long_step`, {seconds} s"), step).await?;
+    }
+
+    let release = async |name: &str| {
+        let guard = locks.lock(name).acquire().await?;
+        guard.long_step(PERIOD).await?.done();
+        bench.count(guard.release()).await
+    };
+    bench.row("`release`, after a long step", release).await?;
+
+    let beside_stray = async |name: &str| {
+        let guard = locks.lock(name).acquire().await?;
+        guard.long_step(PERIOD).await?.done();
+        guard.let_expire();
+
+        // All nodes but the first have seen a release.
+        for server in bench.servers.iter().skip(1) {
+            server.command(&["DEL", &format!("redlock:{name}")])?;
+        }
+        bench.count(locks.lock(name).acquire()).await
+    };
+    bench.row("`acquire`, beside a stray key", beside_stray).await
+}
+
 async fn count_elections(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
     bench.row("`campaign`", async |name| bench.count(locks.election(name).campaign()).await).await?;
 
@@ -84,6 +117,22 @@ async fn count_elections(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
 async fn count_periods(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
     let start = async |name: &str| bench.count(locks.lock(name).once_per(PERIOD).acquire()).await;
     bench.row("`acquire`, with `once_per`", start).await?;
+
+    let job = async |name: &str| {
+        let started = Notify::new();
+        let job = locks.lock(name).once_per(PERIOD).keep_running(|_| {
+            started.notify_one();
+            pending::<std::io::Result<()>>()
+        });
+        let until_started = async {
+            tokio::select! {
+                result = job => result,
+                () = started.notified() => Ok(()),
+            }
+        };
+        bench.count(until_started).await
+    };
+    bench.row("`keep_running`, until its job starts", job).await?;
 
     bench.row("`reset_period`", async |name| bench.count(locks.lock(name).reset_period()).await).await?;
     bench.row("`period`", async |name| bench.count(locks.period(name)).await).await?;
