@@ -259,7 +259,7 @@
 //! |---|---|---|
 //! | `options/margins.rs` | SIGTERM, SIGKILL and the front's deadline lie within the validity | `margins::` |
 //! | `keeper/lifecycle.rs`, `keeper/stop.rs` | Pure. The kill is ordered before the validity ends. A valid lock is kept while a process runs, except after `--close` | `lifecycle::` |
-//! | `keeper.rs`, `keeper/lease.rs`, `keeper/supervisor.rs` | The events of the lock come first, and each action is carried out | `run::loss` |
+//! | `keeper.rs`, `keeper/supervisor.rs` | The events of the lock come first, and each action is carried out | `run::loss` |
 //! | `keeper/lifecycle.rs` | A command that was cut short is reported to the library, which applies the takeover delay. The keys are left to expire beside a process that cannot be killed | `run::endings` |
 //! | `keeper/tree.rs`, `system` | The kill reaches every process | `run::outliving`, `run::hidden` |
 //! | `front/watchdog.rs` | Pure. If the keeper hangs, the front orders the kill before the validity ends | `front::watchdog::`, `lifecycle::` |

@@ -137,6 +137,9 @@ fn files_exist() {
     for file in [column("file"), column("further file")].concat() {
         assert!(path(&format!("redlock/src/{file}")).exists(), "{file}");
     }
+    for file in column("source") {
+        assert!(path(&format!("redlock-cli/src/supervise/{file}")).exists(), "{file}");
+    }
 }
 
 #[test]
