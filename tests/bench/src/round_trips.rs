@@ -64,7 +64,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
 
     let mut section = Section::new("Round trips").text(format!(
         "Proxies in front of {NODES} Redis servers count sequential round trips, each of which takes {:?}. \
-         {FEW} locks are held unless stated. A subcommand includes its start and its release, but no TCP or TLS handshake.",
+         {FEW} locks are held unless stated. A subcommand includes its start and its release, but no TCP or TLS handshake. \
+         The servers have passwords and no TLS, which costs each new client one round trip.",
         effort.round_trip
     ));
     if bench.command.is_none() {
