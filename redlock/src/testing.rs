@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn test_servers_grant_exactly_the_documented_permissions() {
         let config = RedisConfig::new("localhost").restart_guard(true);
-        let (plain, durable) = (RedisServer::options(), RedisServer::options().persistent());
+        let plain = RedisServer::options();
+        let durable = RedisServer::options().persistent();
 
         for (options, config) in [(plain, config.clone()), (durable, config.trust_aof(true))] {
             let documented = options.clone().rights(config.acl_rule() + " +scan");

@@ -26,7 +26,7 @@ impl Driver {
 
         // Avoid the mutex in a forked child, because one of the parent's threads may have held it
         // during the fork.
-        let restart_guard = self.restart_guard.as_ref().filter(|_| !self.is_forked());
+        let restart_guard = if self.is_forked() { None } else { self.restart_guard.as_ref() };
 
         let mut reports = Vec::with_capacity(votes.len());
         for (index, mut vote) in votes.into_iter().enumerate() {
