@@ -4,7 +4,9 @@ mod groups;
 mod held;
 
 use std::fmt;
+use std::future::poll_fn;
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, try_join_all};
@@ -17,6 +19,7 @@ use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::HoldHandle;
 use crate::engine::hold::lease_guard::{LeaseGuard, Ownership};
 use crate::engine::period::Start;
+use crate::env::Process;
 use crate::id::FencingToken;
 use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::safety::stop::Cutoff;
@@ -212,7 +215,8 @@ impl LockGuard {
         precompiled(async move {
             // Most locks have a single lease, so avoid the allocation that a join needs.
             if let [lease] = &mut self.leases[..] {
-                return lease.release(&self.held.holds[0], None).await;
+                let mut release = pin!(lease.release(&self.held.holds[0], None));
+                return poll_fn(|context| Process::ask_once(|| release.as_mut().poll(context))).await;
             }
 
             self.release_in_groups().await
@@ -308,7 +312,7 @@ impl Drop for LockGuard {
         let groups = self.standing_of_groups();
         for (ownership, hold) in self.leases.drain(..).zip(&self.held.holds) {
             if let Ownership::Owned(lease) = ownership {
-                lease.end(hold, groups);
+                Process::ask_once(|| lease.end(hold, groups));
             }
         }
     }

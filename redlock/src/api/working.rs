@@ -5,7 +5,6 @@ use std::panic::Location;
 use std::sync::Arc;
 
 use crate::api::guard::Held;
-use crate::engine::hold::lease::HoldHandle;
 use crate::engine::hold::work::{Origin, Work};
 use crate::id::{Instant, LockName};
 use crate::protocol::safety::lease::GuardEnd;
@@ -73,9 +72,10 @@ use crate::protocol::safety::lease::GuardEnd;
 #[must_use = "the work counts as ended as soon as its token is dropped"]
 pub struct Working {
     name: LockName,
-    _origin: Origin,
-    /// The work record of each hold.
-    _work: Vec<Arc<Work>>,
+    /// Only the first hold records the origin, so a lock in two groups of nodes logs one warning.
+    _first: Origin,
+    /// The work record of the hold in a second group.
+    _others: Vec<Arc<Work>>,
 }
 
 impl Held {
@@ -92,12 +92,13 @@ impl Held {
 
     /// As [`working`](Held::working), for a caller at this location.
     pub(super) fn working_at(&self, taken_at: &'static Location<'static>) -> Option<Working> {
-        let work: Vec<_> = self.holds.iter().map(HoldHandle::begin_work).collect::<Option<_>>()?;
+        let first = Origin::record(self.holds[0].begin_work()?, taken_at);
 
-        // Only the first hold records the origin, so a lock in two groups of nodes logs one
-        // warning.
-        let origin = Origin::record(&work[0], taken_at);
-        Some(Working { name: self.name().clone(), _origin: origin, _work: work })
+        let mut others = Vec::new();
+        for hold in &self.holds[1..] {
+            others.push(hold.begin_work()?);
+        }
+        Some(Working { name: self.name().clone(), _first: first, _others: others })
     }
 
     /// The time from which work tokens count as overdue. `None` unless the guard ended while a

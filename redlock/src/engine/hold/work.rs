@@ -17,21 +17,20 @@ pub(crate) struct Work {
     hold: HoldHandle,
     /// The lease, once its guard has ended.
     inherited: Mutex<Option<Box<LeaseGuard>>>,
-    origins: Origins,
+    origins: Mutex<Origins>,
 }
 
 impl Work {
     pub(super) fn new(hold: HoldHandle) -> Self {
-        Self { hold, inherited: Mutex::new(None), origins: Origins::default() }
+        Self { hold, inherited: Mutex::new(None), origins: Mutex::default() }
     }
 
     /// Takes over the lease of a guard that ends.
-    pub(super) fn inherit(&self, lease: Box<LeaseGuard>) {
+    pub(super) fn inherit(self: &Arc<Self>, lease: Box<LeaseGuard>) {
         *lock(&self.inherited) = Some(lease);
 
-        // The task must not hold a reference to this `Work`, because that would count as a work
-        // token.
-        let warning = warn_after_ttl(self.hold.clone(), Arc::clone(&self.origins));
+        // The task gets only a weak reference, because a strong one would count as a work token.
+        let warning = warn_after_ttl(self.hold.clone(), Arc::downgrade(self));
         self.hold.lease.env().spawn(Box::pin(warning));
     }
 }
