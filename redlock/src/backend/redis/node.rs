@@ -60,11 +60,19 @@ impl RedisNode {
     }
 
     /// The current session, or the reason why there is none.
+    #[inline]
     pub(super) fn session(&self) -> Result<Arc<Session>, NodeError> {
         match &*self.state.connectivity.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
-            ConnectionState::Connecting => Err(self.still_connecting()),
-            ConnectionState::Disconnected(failure) => Err(self.down(failure)),
+            other => Err(self.no_session(other)),
+        }
+    }
+
+    #[cold]
+    fn no_session(&self, state: &ConnectionState<Session>) -> NodeError {
+        match state {
+            ConnectionState::Disconnected(failure) => self.down(failure),
+            _ => self.still_connecting(),
         }
     }
 

@@ -44,6 +44,7 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
+    #[inline(always)]
     pub(crate) fn decode<T>(&self, outcome: Outcome<ScriptReply>, decoder: Decoder<T>) -> Decoded<T> {
         self.node.decode_reply(&self.session, self.script, outcome, decoder)
     }

@@ -17,7 +17,8 @@ pub(crate) type Decoder<T> = fn(Returned) -> Result<T, ProtocolError>;
 pub(crate) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
 
 impl RedisNode {
-    #[inline]
+    // Inlining turns the decoder into a direct call, and saves copies of the reply.
+    #[inline(always)]
     pub(crate) fn decode_reply<T>(
         &self,
         session: &Session,

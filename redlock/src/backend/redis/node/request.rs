@@ -37,22 +37,22 @@ pub(crate) struct Attempt {
 
 impl RedisNode {
     /// Sends a request at once, in the caller's thread.
+    #[inline]
     pub(crate) fn submit_request(self: &Arc<Self>, request: NodeRequest, give_up_at: Option<Instant>) {
         self.submit_attempt(request, Attempt { give_up_at, repeats: 0 });
     }
 
     /// Sends a request on the current session, or fails it if there is none.
+    #[inline]
     pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
         let session = match self.session() {
             Ok(session) => session,
             Err(error) => return fail(request, error),
         };
 
+        let Some(failover) = &self.failover else { return self.send_request(&session, request, attempt) };
         let send = |request| self.send_request(&session, request, attempt);
-        match &self.failover {
-            None => send(request),
-            Some(failover) => Arc::clone(failover).send(&session, request, attempt.give_up_at, &send),
-        }
+        Arc::clone(failover).send(&session, request, attempt.give_up_at, &send);
     }
 
     /// Encodes and sends a request. Requests that can create a lock do not get a [`Repeat`],
@@ -85,7 +85,7 @@ impl RedisNode {
                 let ReleaseRequest { ref name, owner, unsettled, .. } = request;
                 let release =
                     |origin| Callback::Release { origin, name: name.clone(), owner, unsettled, reply_to };
-                self.send_script(session, name, Operation::release(&request), attempt, release);
+                self.send_script(session, name, &Operation::release(&request), attempt, release);
             }
         }
     }
@@ -110,6 +110,8 @@ impl RedisNode {
         })
     }
 
+    // A call would copy the operation and its callback once more.
+    #[inline(always)]
     fn send_vote(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -119,9 +121,9 @@ impl RedisNode {
         repeat: Option<Repeat>,
         reply_to: ReplyTo<Reply>,
     ) {
-        let operation = match encoded {
+        let operation = match &encoded {
             Ok(operation) => operation,
-            Err(error) => return reply_to(Err(error)),
+            Err(error) => return reply_to(Err(error.clone())),
         };
 
         let proposed = operation.counter();
@@ -142,7 +144,7 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
 
-        self.send_script(&session, name, operation, Attempt::default(), |origin| {
+        self.send_script(&session, name, &operation, Attempt::default(), |origin| {
             Callback::other(move |outcome| callback(origin.decode(outcome, decoder).map(|(value, _)| value)))
         });
     }
@@ -152,7 +154,7 @@ impl RedisNode {
         self: &Arc<Self>,
         session: &Arc<Session>,
         name: &LockName,
-        operation: Operation,
+        operation: &Operation,
         attempt: Attempt,
         callback: impl FnOnce(Origin) -> Callback,
     ) {
@@ -163,12 +165,8 @@ impl RedisNode {
             give_up_at: attempt.give_up_at.unwrap_or(NEVER),
             repeats: attempt.repeats,
         };
-        let request = Request {
-            hashes: &session.hashes,
-            prefix: &self.state.config.server.prefix,
-            name,
-            operation: &operation,
-        };
+        let request =
+            Request { hashes: &session.hashes, prefix: &self.state.config.server.prefix, name, operation };
         session.connection.request(request, attempt.give_up_at, callback(origin));
     }
 
@@ -290,12 +288,14 @@ impl RedisNode {
     }
 
     /// Builds the terms of a vote, with the deadline converted to the server's clock.
+    #[inline]
     fn terms(&self, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Result<Terms, NodeError> {
         self.state.ttls.note(ttl);
         Ok(Terms { owner, ttl: ttl.as_millis_up(), deadline: self.deadline(deadline)? })
     }
 
     /// Converts `at` to the server's clock, in microseconds.
+    #[inline]
     fn deadline(&self, at: Instant) -> Result<u64, NodeError> {
         // Every connection reads the clock before it is used, so this only fails without a
         // connection.

@@ -127,7 +127,7 @@ impl Connection {
 
     /// Sends a command when first polled, after the requests that were already sent.
     pub(crate) async fn call(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
-        if let Err(why) = self.output_with_capacity() {
+        if let Some(why) = self.refusal(&lock(&self.output)) {
             return Outcome::NotSent(why);
         }
         self.call_unbounded(command, arguments).await
@@ -167,7 +167,7 @@ impl Connection {
     /// Calls a script at the first poll, and returns its reply without the call id.
     pub(crate) fn call_numbered(&self, call: ScriptCall) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
-            if let Err(why) = self.output_with_capacity() {
+            if let Some(why) = self.refusal(&lock(&self.output)) {
                 return Outcome::NotSent(why);
             }
             self.exchange(move |output, now, awaited| output.append_script(now, &call, self.base(), awaited))
@@ -224,12 +224,14 @@ impl Connection {
 
     /// Sends an operation after all earlier requests, either on its own or in a batch.
     pub(crate) fn request(&self, request: Request<'_>, give_up_at: Option<Instant>, callback: Callback) {
-        let now = self.env.now();
-        let mut output = match self.output_with_capacity() {
-            Ok(output) => output,
-            Err(why) => return callback.call(Outcome::NotSent(why)),
-        };
+        let mut output = lock(&self.output);
+        if let Some(why) = self.refusal(&output) {
+            drop(output);
+            return callback.call(Outcome::NotSent(why));
+        }
 
+        // One reading of the clock serves a whole batch.
+        let now = output.queue.collecting_since().unwrap_or_else(|| self.env.now());
         let waiting = Waiting::new(now, give_up_at, callback);
         let flush = output.send_operation(now, request, self.base(), waiting);
         let has_timer_moved = output.queue.advance_timer(give_up_at);
@@ -259,13 +261,14 @@ impl Connection {
         }
     }
 
-    /// Like [`open_output`](Self::open_output), but also fails if too many requests are pending.
-    fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Fault> {
-        let output = self.open_output()?;
-        if output.queue.is_full() {
-            return Err(errors::overloaded());
+    /// Why no further request may be sent: the connection has ended, or too many are pending. The
+    /// connection cannot be closed while `output` is locked.
+    #[inline]
+    fn refusal(&self, output: &Output) -> Option<Fault> {
+        if let Some(why) = self.closed.get() {
+            return Some(why.clone());
         }
-        Ok(output)
+        output.queue.is_full().then(errors::overloaded)
     }
 
     /// Closes the connection and fails all pending requests. Operations that are still waiting for

@@ -143,10 +143,16 @@ impl Batch {
             return;
         }
 
-        match request.operation {
-            Operation::Release { owner, .. } => self.extend_releases(owner),
-            _ => self.extend_run(Run::Entries),
+        if let Operation::Release { owner, .. } = request.operation {
+            self.extend_releases(owner);
+            Encoded::with(request, Form::Release, |encoded| {
+                self.call.keys.extend(&encoded.keys);
+                self.call.values.extend(&encoded.values);
+            });
+            return;
         }
+
+        self.extend_run(Run::Entries);
         Encoded::with(request, Form::Entry, |encoded| {
             self.call.keys.extend(&encoded.keys);
             self.call.values.push(&[encoded.packed.bytes()]);

@@ -24,6 +24,8 @@ pub(super) enum Form {
     Alone,
     /// As one packed value in a batch.
     Entry,
+    /// As one plain value in a batch.
+    Release,
     /// As two plain values in a batch, plus packed details.
     Row,
 }
@@ -35,7 +37,7 @@ pub(super) struct Encoded {
     source: Option<(Form, LockName, Operation)>,
     main_key: Vec<u8>,
     pub(super) keys: Arguments,
-    /// The plain values of a row.
+    /// The plain values of a row or a release.
     pub(super) values: Arguments,
     pub(super) packed: Packed,
 }
@@ -76,6 +78,10 @@ impl Encoded {
         let key_count = operation.keys(&self.main_key, |key| self.keys.push(key));
         match form {
             Form::Alone => operation.pack(&mut self.packed),
+            Form::Release => {
+                operation.pack_entry(key_count, &mut self.packed);
+                self.values.push(&[self.packed.bytes()]);
+            }
             Form::Entry => operation.pack_entry(key_count, &mut self.packed),
             Form::Row => operation.pack_row(&mut self.packed, |value| self.values.push(value)),
         }
@@ -124,7 +130,7 @@ mod tests {
     fn previous_request_changes_no_encoding() {
         let all =
             [(1, 5, 1 << 50), (1, 5, 0), (1, 5, u64::MAX), (1, 500, 0), (2, 5, 0)].map(operations).concat();
-        let forms = [Form::Alone, Form::Entry, Form::Row];
+        let forms = [Form::Alone, Form::Entry, Form::Release, Form::Row];
         let all: Vec<_> = all.iter().flat_map(|operation| forms.map(|form| (operation, form))).collect();
         let pairs = all.iter().flat_map(|previous| all.iter().map(move |next| (previous, next)));
 

@@ -61,8 +61,13 @@ impl Output {
 
     #[inline]
     fn append_prelude(&mut self, now: Instant) {
-        let Some((name, arguments)) = self.prelude.take() else { return };
+        if let Some(prelude) = self.prelude.take() {
+            self.append_ignored(now, prelude);
+        }
+    }
 
+    #[cold]
+    fn append_ignored(&mut self, now: Instant, (name, arguments): (&str, Vec<Value>)) {
         let (ignored, _) = oneshot::channel();
         self.append_command(now, (name, &arguments), Proof::Echo, Awaited::Command(ignored));
     }

@@ -75,6 +75,11 @@ impl Waiting {
         Self { since, give_up_at, callback: Some(callback) }
     }
 
+    fn take(&mut self) -> Self {
+        Self { callback: self.callback.take(), ..*self }
+    }
+
+    #[inline]
     pub(super) fn end(self, outcome: Outcome<ScriptReply>) {
         if let Some(callback) = self.callback {
             callback.call(outcome);
@@ -89,6 +94,12 @@ impl SendQueue {
 
     pub(super) fn is_full(&self) -> bool {
         self.operations.len() + self.commands >= MAX_PENDING
+    }
+
+    /// When the first of the collected operations arrived. `None` if none is collected.
+    pub(super) fn collecting_since(&self) -> Option<Instant> {
+        self.collected.front()?;
+        Some(self.operations.back()?.since)
     }
 
     /// Chooses the route of the next operation.
@@ -149,7 +160,11 @@ impl SendQueue {
                 self.alone -= 1;
                 operations.extend(self.operations.pop_front());
             }
-            Awaited::Batch(size) => operations.extend(self.operations.drain(..size)),
+            Awaited::Batch(size) => {
+                // Moving the operations through `drain` would take twice as long.
+                operations.extend(self.operations.range_mut(..size).map(Waiting::take));
+                self.operations.drain(..size);
+            }
             Awaited::ScriptEcho | Awaited::ErrorEcho => {}
         }
     }
@@ -177,13 +192,12 @@ impl SendQueue {
 
     /// Adds an operation to the last batch, or starts a new batch if it does not fit.
     pub(super) fn collect(&mut self, request: Request<'_>, waiting: Waiting) {
-        if !self.collected.back().is_some_and(|batch| batch.accepts(request.hashes)) {
-            self.collected.push_back(std::mem::take(&mut self.spare));
-        }
-        if let Some(batch) = self.collected.back_mut() {
-            batch.add(request);
-            self.operations.push_back(waiting);
-        }
+        self.operations.push_back(waiting);
+        let batch = match self.collected.back_mut() {
+            Some(batch) if batch.accepts(request.hashes) => batch,
+            _ => self.collected.push_back_mut(std::mem::take(&mut self.spare)),
+        };
+        batch.add(request);
     }
 
     /// Returns the size of the collected batch if it has grown beyond `size`. Returns `None` if it

@@ -54,6 +54,7 @@ impl Connection {
     }
 
     /// Sets the connection up again, or closes it, if a reply requires that.
+    #[inline]
     pub(super) fn handle(&self, reply: &ScriptReply) {
         match reply {
             ScriptReply::Refused(text) if has_reason(text, "NOSCRIPT") => self.on_missing_script(),
