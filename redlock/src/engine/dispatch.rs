@@ -96,6 +96,7 @@ impl Dispatcher {
     /// Claims capacity on `node` for a request that the caller is about to send. Pass the result to
     /// [`finish`](Self::finish) when the request ends. If this returns `None`,
     /// [`enqueue`](Self::enqueue) the request instead.
+    #[inline]
     pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         let mut state = self.state();
         if state.sending.contains(node) {
@@ -126,21 +127,33 @@ impl Dispatcher {
     }
 
     /// Frees the capacity of a request that got a reply or failed with `error`.
+    #[inline]
     pub(crate) fn finish(&self, node: usize, sent: Sent, error: Option<&NodeError>) {
-        let end = match error.map(|error| error.kind) {
+        let now = self.env.now();
+        if let Some(error) = error {
+            return self.finish_failed(node, sent, error, now);
+        }
+
+        let mut state = self.state();
+        state.flow.on_reply(node, sent, now);
+        self.wake_task(state);
+    }
+
+    #[cold]
+    fn finish_failed(&self, node: usize, sent: Sent, error: &NodeError, now: Instant) {
+        let end = match error.kind {
             // A key of the wrong type does not mean that the node is failing.
-            None | Some(NodeErrorKind::WrongType) => RequestEnd::Replied,
-            Some(NodeErrorKind::Timeout) => RequestEnd::TimedOut,
-            Some(_) => RequestEnd::Failed,
+            NodeErrorKind::WrongType => RequestEnd::Replied,
+            NodeErrorKind::Timeout => RequestEnd::TimedOut,
+            _ => RequestEnd::Failed,
         };
 
-        let now = self.env.now();
         let mut state = self.state();
         // Queued releases are dropped if the node has stopped replying. Their callers would
         // otherwise wait for a TTL.
         let dropped = state.flow.on_end(node, sent, end, now);
-        if error.is_some() && state.errors[node].as_ref() != error {
-            state.errors[node] = error.cloned();
+        if state.errors[node].as_ref() != Some(error) {
+            state.errors[node] = Some(error.clone());
         }
         let is_outage = end != RequestEnd::Replied && state.flow.has_outage();
         self.wake_task(state);
@@ -149,9 +162,7 @@ impl Dispatcher {
         if is_outage {
             self.outage.notify_waiters();
         }
-        if !dropped.is_empty() {
-            self.run_jobs(node, dropped, now);
-        }
+        self.run_jobs(node, dropped, now);
     }
 
     pub(crate) fn note_probe(&self, node: usize, round_trip: Option<Duration>) {

@@ -14,10 +14,9 @@ pub(super) fn now() -> Instant {
     #[cfg(target_os = "macos")]
     const CLOCK: ClockId = ClockId::Monotonic;
 
+    // The kernel counts this time in 63 bits of nanoseconds, so it is neither negative nor too large.
     let time = clock_gettime(CLOCK);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
-    Instant::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+    Instant::from_nanos(time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64)
 }
 
 /// Reads the performance counter. It is monotonic, independent of the wall clock, and counts

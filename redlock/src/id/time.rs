@@ -134,7 +134,7 @@ pub(crate) fn millis_up(duration: Duration) -> u64 {
 
 /// Whole microseconds, limited to the largest value.
 pub(crate) fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+    duration.as_secs().saturating_mul(1_000_000).saturating_add(duration.subsec_micros().into())
 }
 
 /// Whole nanoseconds, limited to the largest value.

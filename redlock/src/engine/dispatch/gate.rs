@@ -121,7 +121,7 @@ impl Dispatcher {
 
         // Each woken caller has reserved capacity for one call, so a new call needs capacity beyond
         // that.
-        state.gate.waiting.is_empty() && state.flow.capacity_for_calls(now) > state.gate.woken.len()
+        state.gate.waiting.is_empty() && state.flow.has_capacity_beyond(state.gate.woken.len(), now)
     }
 
     /// Waits for capacity. Returns `None` if the caller is turned away, which happens if many

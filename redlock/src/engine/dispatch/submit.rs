@@ -18,11 +18,16 @@ const MAX_RESTARTS: usize = 2;
 
 /// Sends an acquire, extend, raise or release request right away. It times out at `give_up_at` if
 /// there is no reply.
-#[inline]
+// A call would copy the request once more.
+#[inline(always)]
 pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
     // A node that does not support callbacks returns the request. Its future is polled instead.
-    let Some(request) = Arc::clone(node).submit(request, give_up_at) else { return };
+    if let Some(request) = Arc::clone(node).submit(request, give_up_at) {
+        poll_request(env, node, request, give_up_at);
+    }
+}
 
+fn poll_request(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
     let store = Arc::clone(node);
     match request {
         NodeRequest::Acquire(request, to) => poll(env, node, store.acquire(request), give_up_at, to),

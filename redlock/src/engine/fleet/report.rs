@@ -53,6 +53,7 @@ impl NodeVote {
         matches!(self, Self::Failed(error) if error.kind == NodeErrorKind::NotReady)
     }
 
+    #[inline]
     pub(crate) fn of(reply: Result<Reply, NodeError>) -> Self {
         match reply {
             Ok(Reply::Granted(_)) => Self::Granted,

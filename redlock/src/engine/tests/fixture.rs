@@ -192,7 +192,7 @@ impl Fleet {
     /// The client's decision about the reply to an acquire.
     pub(super) fn validate(&self, node: usize, grant: Grant) -> Result<(), Rejection> {
         let mut result = Ok(());
-        let reply = self.driver().validate_vote(node, Ok(Reply::Granted(grant)), false, |evidence| {
+        let reply = self.driver().validate_vote(node, &Ok(Reply::Granted(grant)), false, |evidence| {
             let decision = validate_reply(node, evidence, &mut Servers::default(), &Protections::default());
             result = decision.map(drop);
             decision

@@ -182,22 +182,17 @@ impl<T> Flow<T> {
     /// Frees the capacity of a request. If the node has gone silent, returns its unsent releases as
     /// dropped, so that their callers do not wait for a whole TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
-        // Read the count first, because the load that the window measures includes this request.
         let flow = &mut self.nodes[node];
-        let in_flight = flow.outbox.in_flight();
-        flow.outbox.on_end(&sent);
-
         let mut dropped = Vec::new();
         match end {
-            RequestEnd::Replied => {
-                self.absences.on_reply(node, now);
-                flow.on_reply(&sent, in_flight, now);
-            }
+            RequestEnd::Replied => self.on_reply(node, sent, now),
             RequestEnd::TimedOut => {
+                let in_flight = flow.outbox.on_end(&sent);
                 self.absences.on_failure(node, sent.at);
                 flow.on_timeout(&sent, in_flight, now, &mut dropped);
             }
             RequestEnd::Failed => {
+                flow.outbox.on_end(&sent);
                 self.absences.on_failure(node, sent.at);
                 flow.link = Link::Failing;
                 flow.outbox.window.on_outage();
@@ -205,6 +200,15 @@ impl<T> Flow<T> {
         }
 
         dropped
+    }
+
+    /// Frees the capacity of a request that got a reply.
+    #[inline]
+    pub(crate) fn on_reply(&mut self, node: usize, sent: Sent, now: Instant) {
+        let flow = &mut self.nodes[node];
+        let in_flight = flow.outbox.on_end(&sent);
+        self.absences.on_reply(node, now);
+        flow.on_reply(&sent, in_flight, now);
     }
 
     /// Records the reply to a probe. `round_trip` is `None` for a node that does not report its
@@ -325,18 +329,22 @@ impl<T> Flow<T> {
 
     /// The number of acquires and queries that may start now.
     pub(crate) fn capacity_for_calls(&self, now: Instant) -> usize {
-        // Leave out nodes that are failing or whose votes do not count. They may have capacity, but
-        // cannot complete a quorum.
-        let of_voters = self.of_quorum(
-            |node| node.link != Link::Failing && !node.abstains(now),
-            |outbox| self.limited_capacity(outbox),
-        );
+        let of_voters = self.of_quorum(|node| node.votes(now), |outbox| self.limited_capacity(outbox));
         if let Some(capacity) = of_voters {
             return capacity;
         }
 
         // Without a quorum of voters, still let calls start, so that they fail with a useful error.
         self.of_quorum(|_| true, |outbox| self.limited_capacity(outbox)).unwrap_or(0)
+    }
+
+    /// Whether [`capacity_for_calls`](Self::capacity_for_calls) exceeds `reserved`. Every call asks
+    /// this, and on a healthy day it takes no sorting.
+    pub(crate) fn has_capacity_beyond(&self, reserved: usize, now: Instant) -> bool {
+        let has_room =
+            |node: &&NodeFlow<T>| node.votes(now) && self.limited_capacity(&node.outbox) > reserved;
+        let has_quorum = self.nodes.iter().filter(has_room).nth(self.quorum.size() - 1).is_some();
+        has_quorum || self.capacity_for_calls(now) > reserved
     }
 
     /// The capacity of one node for calls, within `max_calls`.
@@ -406,6 +414,12 @@ impl<T> NodeFlow<T> {
 
     fn is_replying(&self) -> bool {
         self.link == Link::Replying
+    }
+
+    /// Whether the node can complete a quorum. One that is failing, or whose votes do not count, may
+    /// have capacity but cannot.
+    fn votes(&self, now: Instant) -> bool {
+        self.link != Link::Failing && !self.abstains(now)
     }
 
     /// Whether a recent vote of this node did not count.

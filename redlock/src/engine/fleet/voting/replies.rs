@@ -22,27 +22,28 @@ const REREAD_PAUSES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
 
 impl Driver {
-    /// Returns the vote if it counts, and an error otherwise. The callback `admit` makes that
-    /// decision. Also reports the vote to the monitor, flow control and the metrics.
+    /// Returns the proof that a reply counts, or the error that replaces it. The callback `admit`
+    /// makes that decision. Also reports the vote to the monitor, flow control and the metrics.
+    #[inline]
     pub(crate) fn validate_vote(
         &self,
         node: usize,
-        reply: Result<Reply, NodeError>,
+        reply: &Result<Reply, NodeError>,
         is_extension: bool,
         admit: impl FnOnce(&Evidence) -> Result<Validated, Rejection>,
-    ) -> Result<Validated<Reply>, NodeError> {
-        let facts = match &reply {
+    ) -> Result<Validated, NodeError> {
+        let facts = match reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
             // Only a grant can make a lock valid. So other replies do not need any facts about the
             // process, marker or clock.
             Ok(Reply::Refused(_)) | Err(_) => Facts::NoValidity,
         };
-        let evidence = Evidence { server: self.sender(node, &reply), facts };
+        let evidence = Evidence { server: self.sender(node, reply), facts };
         let decision = admit(&evidence);
         let rejection = decision.err();
 
         if let Some(restart_guard) = &self.restart_guard {
-            restart_guard.notify_of_vote(node, &reply, rejection);
+            restart_guard.notify_of_vote(node, reply, rejection);
         }
         if let Some(server) = evidence.server {
             self.detect_duplicate(node, server);
@@ -70,8 +71,8 @@ impl Driver {
             self.restore_leases();
         }
 
-        self.meters.voted(node, &reply);
-        reply.map(|reply| proof.with(reply))
+        self.meters.voted(node, reply);
+        Ok(proof)
     }
 
     #[cold]

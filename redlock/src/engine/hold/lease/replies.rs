@@ -32,7 +32,7 @@ impl Lease {
         self: &Arc<Self>,
         node: usize,
         request: VoteRequest,
-        reply: Result<Reply, NodeError>,
+        mut reply: Result<Reply, NodeError>,
     ) {
         let VoteRequest { round, creates_until, is_extension } = request;
 
@@ -47,10 +47,10 @@ impl Lease {
         }
 
         // A reply that must not count becomes an error.
-        let reply = self.driver.validate_vote(node, reply, is_extension, |evidence| {
+        let decision = self.driver.validate_vote(node, &reply, is_extension, |evidence| {
             self.inner().machine.validate_vote(round, node, evidence)
         });
-        let counted = reply.as_ref().ok();
+        let counted = apply_decision(decision, &mut reply);
 
         // A revocation replaces the key with a tombstone. A single tombstone ends the lease,
         // whatever the other nodes reply.
@@ -67,17 +67,16 @@ impl Lease {
             key_effect,
         };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
+        let reported = NodeVote::of(reply);
         let mut is_split = false;
         let mut stray_check = None;
         let is_late = self.handle_with(Event::Vote(vote), |inner, _| {
-            let reply = reply.map(Validated::into_inner);
-
             // Announce the check under the mutex, or a shutdown could end with this vote.
-            if inner.stray_hint.record(&reply, &inner.machine) {
+            if inner.stray_hint.record(&reported, &inner.machine) {
                 stray_check = Some(self.driver.strays.announce(inner.machine.max_ttl()));
             }
 
-            inner.subscribers.publish(topic, node, NodeVote::of(reply));
+            inner.subscribers.publish(topic, node, reported);
             is_split = !is_extension && inner.subscribers.is_split(round);
             inner.machine.session().is_closing()
         });
@@ -96,18 +95,19 @@ impl Lease {
     }
 
     /// Validates a reply to a raise, and passes the node's counter to the machine.
-    pub(super) fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, reply: Result<Reply, NodeError>) {
+    pub(super) fn on_raise(
+        self: &Arc<Self>,
+        node: usize,
+        round: RoundId,
+        mut reply: Result<Reply, NodeError>,
+    ) {
         // Check the server's identity again, because the address may have moved since the grant.
         // The other checks are not needed, because a raise does not extend the validity.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::NoValidity };
         let decision = self.inner().machine.validate_vote(round, node, &evidence);
-        let reply = match decision {
-            Ok(proof) => reply.map(|reply| proof.with(reply)),
-            Err(rejection) => Err(self.driver.reject(node, &evidence, rejection)),
-        };
+        let decision = decision.map_err(|rejection| self.driver.reject(node, &evidence, rejection));
 
-        let counter = reply.as_ref().ok().and_then(counter_of);
-        let reply = reply.map(Validated::into_inner);
+        let counter = apply_decision(decision, &mut reply).and_then(counter_of);
         self.log().raise_reply(node, &reply);
         self.handle_with(Event::Raised { round, node, counter }, |inner, _| {
             // Report this reply in place of the node's earlier grant, because that grant is useless
@@ -169,8 +169,23 @@ impl Lease {
     }
 }
 
+/// Returns the reply if it counts. A rejected one is replaced with its error.
+#[inline]
+fn apply_decision(
+    decision: Result<Validated, NodeError>,
+    reply: &mut Result<Reply, NodeError>,
+) -> Option<Validated<&Reply>> {
+    match decision {
+        Ok(proof) => Some(proof.with(reply.as_ref().ok()?)),
+        Err(error) => {
+            *reply = Err(error);
+            None
+        }
+    }
+}
+
 /// Whether a node refuses an extension because this very owner was revoked there.
-fn is_revocation(reply: &Validated<Reply>, owner: &OwnerToken) -> bool {
+fn is_revocation(reply: Validated<&Reply>, owner: &OwnerToken) -> bool {
     let Reply::Refused(refusal) = reply.get() else { return false };
     refusal.owner.is_some_and(|holder| holder.token() == Some(owner.tombstone()))
 }
@@ -187,13 +202,13 @@ fn key_effect_of(reply: &Result<Reply, NodeError>, until: Instant) -> KeyEffect 
 }
 
 /// The fencing counter that a grant reports.
-fn counter_of(reply: &Validated<Reply>) -> Option<Validated<u64>> {
+fn counter_of(reply: Validated<&Reply>) -> Option<Validated<u64>> {
     let Reply::Granted(grant) = reply.get() else { return None };
     Some(reply.with(grant.counter?))
 }
 
 /// Whether the reply is a grant, and the node knows that a writer stored the fencing counter that
 /// it reports.
-fn has_writers_counter(reply: &Validated<Reply>) -> bool {
+fn has_writers_counter(reply: Validated<&Reply>) -> bool {
     matches!(reply.get(), Reply::Granted(grant) if grant.is_writers_counter)
 }

@@ -1,6 +1,7 @@
 //! Notices votes that suggest a stray key, so that only they cost an inspection.
 
-use crate::node::{NodeError, OwnerId, RefusalReason, Reply};
+use crate::engine::fleet::report::NodeVote;
+use crate::node::{OwnerId, RefusalReason};
 use crate::protocol::safety::lease::LeaseMachine;
 
 /// The votes of one lease so far.
@@ -16,10 +17,10 @@ impl StrayHint {
     /// Records a vote. Returns true if one node has a long key that another lacks. The keys of an
     /// ordinary holder are on all nodes.
     #[inline]
-    pub(super) fn record(&mut self, vote: &Result<Reply, NodeError>, machine: &LeaseMachine) -> bool {
+    pub(super) fn record(&mut self, vote: &NodeVote, machine: &LeaseMachine) -> bool {
         match vote {
-            Ok(Reply::Granted(_)) => self.has_other_vote = true,
-            Ok(Reply::Refused(refusal)) if refusal.reason == RefusalReason::Held => {
+            NodeVote::Granted => self.has_other_vote = true,
+            NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Held => {
                 let long_owner = refusal.owner.filter(|_| machine.is_long(refusal.remaining));
                 self.has_other_vote |=
                     long_owner.is_none() || self.long_owner.is_some_and(|known| Some(known) != long_owner);

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
 use slab::Slab;
+use smallvec::SmallVec;
 
 use crate::id::{Instant, nanos};
 
@@ -38,7 +39,7 @@ pub(crate) struct Plan<T> {
     /// The number of entries that were ever added.
     added: u64,
     /// Indices of the entries, by the time when they are due.
-    times: BTreeMap<Instant, Vec<usize>>,
+    times: BTreeMap<Instant, SmallVec<usize, 2>>,
     /// Entries that are due and not taken yet, ordered by the end of their validity. Removed
     /// entries are skipped later.
     backlog: BinaryHeap<Reverse<(Instant, RenewalTicket)>>,

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::Moved;
-use crate::id::Instant;
+use crate::id::{Instant, nanos};
 use crate::protocol::DriftFactor;
 
 /// Readings that are close in time are merged into one [`Slot`]. A window (the longest TTL plus its
@@ -217,9 +217,9 @@ impl Watch {
     /// current lock. The first reading must be at least a window old, and the latest must lie
     /// within the window.
     pub(super) fn is_mature(&self, now: Instant, window: Duration) -> bool {
-        let covers_window =
-            self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);
-        covers_window && self.latest.is_some_and(|latest| now.saturating_since(latest.to) <= window)
+        let window = nanos(window);
+        let covers_window = self.slots.front().is_some_and(|first| now.nanos_since(first.from) >= window);
+        covers_window && self.latest.is_some_and(|latest| now.nanos_since(latest.to) <= window)
     }
 }
 
@@ -237,9 +237,8 @@ impl Slot {
     /// The minimum distance from `offset`, negative if this reading is lower. Zero if the bounds
     /// include the offset.
     pub(super) fn distance_from(&self, offset: i64) -> i64 {
-        let ahead = self.min_offset.saturating_sub(offset).max(0);
-        let behind = self.max_offset.saturating_sub(offset).min(0);
-        ahead + behind
+        let nearest = offset.max(self.min_offset).min(self.max_offset);
+        nearest.saturating_sub(offset)
     }
 
     /// If drift cannot explain the change since `old`, returns the minimum size of the jump and the

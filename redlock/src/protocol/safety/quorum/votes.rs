@@ -20,10 +20,10 @@ pub(crate) enum Vote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct VoteTally {
     quorum: Quorum,
-    granted: NodeMask,
-    taken: NodeMask,
-    not_granted: NodeMask,
-    unknown: NodeMask,
+    /// The nodes that have cast each kind of [`Vote`].
+    voters: [NodeMask; 4],
+    /// The size of each mask. Every reply needs these, and counting bits is slow on plain x86-64.
+    counts: [u8; 4],
 }
 
 /// The outcome of a release.
@@ -42,8 +42,7 @@ pub(crate) enum ReleaseOutcome {
 
 impl VoteTally {
     pub(crate) fn new(quorum: Quorum) -> Self {
-        let nobody = NodeMask::default();
-        Self { quorum, granted: nobody, taken: nobody, not_granted: nobody, unknown: nobody }
+        Self { quorum, voters: Default::default(), counts: Default::default() }
     }
 
     /// Counts a vote. `false` if the node has voted already or does not exist.
@@ -52,13 +51,8 @@ impl VoteTally {
             return false;
         }
 
-        let voters = match vote {
-            Vote::Granted => &mut self.granted,
-            Vote::Taken => &mut self.taken,
-            Vote::NotGranted => &mut self.not_granted,
-            Vote::Unknown => &mut self.unknown,
-        };
-        voters.insert(node);
+        self.voters[vote as usize].insert(node);
+        self.counts[vote as usize] += 1;
 
         debug_assert!(!(self.has_quorum() && self.is_blocked()), "a node has two votes");
         true
@@ -67,43 +61,44 @@ impl VoteTally {
     /// The vote of this node.
     pub(crate) fn vote(&self, node: usize) -> Option<Vote> {
         let votes = [Vote::Granted, Vote::Taken, Vote::NotGranted, Vote::Unknown];
-        votes.into_iter().find(|&vote| self.cast(vote).contains(node))
+        votes.into_iter().find(|&vote| self.voters[vote as usize].contains(node))
     }
 
-    /// The nodes that have cast this vote.
-    fn cast(&self, vote: Vote) -> NodeMask {
-        match vote {
-            Vote::Granted => self.granted,
-            Vote::Taken => self.taken,
-            Vote::NotGranted => self.not_granted,
-            Vote::Unknown => self.unknown,
-        }
+    /// The number of nodes that have cast this vote.
+    fn count(&self, vote: Vote) -> usize {
+        self.counts[vote as usize].into()
+    }
+
+    /// The number of nodes that have confirmed that they lack our key.
+    fn without_key(&self) -> usize {
+        self.count(Vote::Taken) + self.count(Vote::NotGranted)
     }
 
     /// Clears the unknown votes, so that those nodes can vote again.
     pub(crate) fn forget_unknown(&mut self) {
-        self.unknown = NodeMask::default();
+        self.voters[Vote::Unknown as usize] = NodeMask::default();
+        self.counts[Vote::Unknown as usize] = 0;
     }
 
     /// Whether a quorum has granted.
     pub(crate) fn has_quorum(&self) -> bool {
-        self.granted.len() >= self.quorum.size()
+        self.count(Vote::Granted) >= self.quorum.size()
     }
 
     /// Whether a quorum can no longer be reached.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.quorum.blocked_by(self.taken.len() + self.not_granted.len() + self.unknown.len())
+        self.quorum.blocked_by(self.without_key() + self.count(Vote::Unknown))
     }
 
     /// Whether so many nodes have confirmed that they lack our key that a quorum is impossible. The
     /// lock is lost then, whatever the other nodes reply.
     pub(crate) fn is_lost(&self) -> bool {
-        self.quorum.blocked_by(self.taken.len() + self.not_granted.len())
+        self.quorum.blocked_by(self.without_key())
     }
 
     /// Whether a quorum of nodes reports that somebody else has the lock.
     pub(crate) fn is_taken(&self) -> bool {
-        self.taken.len() >= self.quorum.size()
+        self.count(Vote::Taken) >= self.quorum.size()
     }
 
     /// The outcome of a release with these votes.
@@ -115,9 +110,9 @@ impl VoteTally {
             return ReleaseOutcome::NotHeld;
         }
 
-        let released = self.granted.len();
-        let not_held = self.taken.len() + self.not_granted.len();
-        let outstanding = self.quorum.nodes() - released - not_held - self.unknown.len();
+        let released = self.count(Vote::Granted);
+        let not_held = self.without_key();
+        let outstanding = self.quorum.nodes() - released - not_held - self.count(Vote::Unknown);
 
         let can_become_released = released + outstanding >= self.quorum.size();
         let can_become_not_held = self.quorum.blocked_by(not_held + outstanding);

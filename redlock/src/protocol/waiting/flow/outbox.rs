@@ -176,6 +176,7 @@ impl<T> Outbox<T> {
     }
 
     /// Counts a request as in flight, and records the current load.
+    #[inline]
     fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
         let class = envelope.kind.class();
         let node_timeout = envelope.node_timeout;
@@ -190,8 +191,11 @@ impl<T> Outbox<T> {
         Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, had_capacity, class }
     }
 
-    pub(super) fn on_end(&mut self, sent: &Sent) {
+    /// Stops counting a request. Returns the number that were in flight, including this one.
+    pub(super) fn on_end(&mut self, sent: &Sent) -> usize {
+        let in_flight = self.in_flight();
         self.in_flight[sent.class as usize] -= 1;
+        in_flight
     }
 
     /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither

@@ -192,6 +192,7 @@ impl Window {
 
     /// Updates the estimates and the size from a reply. `in_flight` includes the request that was
     /// just answered.
+    #[inline]
     pub(super) fn on_reply(&mut self, sent: &Sent, in_flight: usize, was_stalled: bool, now: Instant) {
         let took = now.nanos_since(sent.at);
         let load = sent.position.max(in_flight);
