@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use redlock::node::NodeErrorKind;
-use redlock::{Locks, PeriodError};
+use redlock::{ListError, LockName, Locks, PeriodError};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
@@ -145,9 +145,11 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
     let Some(client) = watcher.client() else { return Ok(()) };
 
     // Copy the records, because the client that has admitted a node may have exited before it
-    // could.
-    match client.copy_periods().await {
-        Ok(()) => await_long_locks(client, started, limit).await,
+    // could. The search scans all keys too, so both share their round trips. The copy goes first,
+    // because its test of the permission also keeps the search out of the server's `ACL LOG`.
+    let (copied, found) = tokio::join!(biased; client.copy_periods(), client.lock_without_spare_node());
+    match copied {
+        Ok(()) => await_long_locks(client, found, started, limit).await,
         // Clients with the same configuration start no periods, but those of another user may.
         Err(PeriodError::CannotList { nodes, .. }) => {
             if nodes.iter().any(|node| node.kind == NodeErrorKind::Denied) {
@@ -162,11 +164,17 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
     }
 }
 
-/// Waits until each lock that outlasts a quarantine has a node to spare.
-async fn await_long_locks(client: &Locks, started: Instant, limit: Duration) -> Result<(), CliError> {
+/// Waits until each lock that outlasts a quarantine has a node to spare. `found` is the result of the
+/// first search.
+async fn await_long_locks(
+    client: &Locks,
+    mut found: Result<Option<(LockName, Duration)>, ListError>,
+    started: Instant,
+    limit: Duration,
+) -> Result<(), CliError> {
     let mut has_reported = false;
     loop {
-        let obstacle = match client.lock_without_spare_node().await {
+        let obstacle = match found {
             Ok(None) => return Ok(()),
             Ok(Some((name, time))) => format!(
                 "only some nodes have the lock {}, so another restart within {} could free it early or block \
@@ -190,6 +198,7 @@ async fn await_long_locks(client: &Locks, started: Instant, limit: Duration) -> 
             has_reported = true;
         }
         sleep(left.min(SEARCH_INTERVAL)).await;
+        found = client.lock_without_spare_node().await;
     }
 }
 

@@ -23,5 +23,6 @@ pub(crate) mod start;
 pub(crate) mod voting;
 
 pub(crate) use driver::{AllLeases, Driver, IndexedReply, LongDelay, vote_of};
+pub(crate) use requests::NameList;
 pub(crate) use voting::checked_processes::{CheckState, Probed};
 pub(crate) use voting::replies::{QueryValidator, RejectedReply, ReplyStatus, count_validated};

@@ -1,6 +1,7 @@
 //! A list of names that arrives in pages.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::{NodeError, NodeFuture};
 use crate::id::LockName;
@@ -12,12 +13,14 @@ pub struct NamePage {
     pub names: Vec<LockName>,
     /// The request for the next page, which its first poll sends. `None` on the last page.
     pub next: Option<NodeFuture<Self>>,
+    /// The node's own key prefix, if it tells.
+    pub(crate) prefix: Option<Arc<str>>,
 }
 
 impl NamePage {
     /// Creates a page from its fields.
     pub fn new(names: Vec<LockName>, next: Option<NodeFuture<Self>>) -> Self {
-        Self { names, next }
+        Self { names, next, prefix: None }
     }
 
     /// Creates the last page that a store has. If the list may still be incomplete, the request for

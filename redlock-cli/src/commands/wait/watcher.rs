@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use redlock::node::MemoryStatus;
 use redlock::{BuildError, Locks, LocksBuilder, Readiness};
+use tokio::task::JoinSet;
 
 use super::state::FleetState;
 use crate::exit::CliError;
@@ -52,16 +53,20 @@ impl Watcher {
 
         let current = self.client.take();
         let mut warnings = Vec::new();
+        let mut early_check = JoinSet::new();
         let client = match current {
             Some(client) => client,
             None => {
                 let is_guessed = self.reads_max_ttl && self.have_no_markers().await?;
+
+                // A new client knows nothing older than this check, so both can run side by side.
+                early_check.spawn(check_anew(self.builder.clone()));
                 let built = tokio::select! {
                     biased;
                     built = self.builder.clone().start_without_quorum().build() => built,
                     // The user should see the reason for a long start.
                     _ = start::same_server_after(&self.builder, Duration::ZERO), if !self.has_same_server => {
-                        let fleet = self.check_anew().await?;
+                        let fleet = check_anew(self.builder.clone()).await?;
                         return Ok(self.defer_same_server(fleet));
                     }
                 };
@@ -73,19 +78,30 @@ impl Watcher {
                         client
                     }
                     Err(CliError::Misconfigured(refusal)) => {
-                        return Ok(FleetState { refusal: Some(refusal), ..self.check_anew().await? });
+                        return Ok(FleetState {
+                            refusal: Some(refusal),
+                            ..check_anew(self.builder.clone()).await?
+                        });
                     }
                     Err(error) => return Err(error),
                 }
             }
         };
+
+        // A check that has ended during a slow start is outdated.
+        drop(early_check.try_join_next());
+
         self.max_ttl = client.max_ttl();
         let client = self.client.insert(client);
 
         let report = client.preflight().await;
         let mut fleet = FleetState::new(client.nodes(), &report);
         if fleet.is_ready() {
-            fleet = self.check_anew().await?;
+            fleet = match early_check.join_next().await {
+                Some(Ok(Ok(early))) if early.is_ready() => early,
+                // The client may have admitted a node since.
+                _ => check_anew(self.builder.clone()).await?,
+            };
         } else if fleet.refusal.is_none() {
             fleet.refusal = self.refusal_of_list(&report.readiness()).await;
         }
@@ -129,12 +145,6 @@ impl Watcher {
         }
     }
 
-    /// Checks the nodes as a new client would, and changes nothing.
-    async fn check_anew(&self) -> Result<FleetState, CliError> {
-        let nodes = self.builder.look().await?;
-        Ok(FleetState::new(&nodes, &self.builder.preflight(&nodes).await?))
-    }
-
     /// Whether a majority replies, and each of them is new or has restarted empty.
     async fn have_no_markers(&self) -> Result<bool, CliError> {
         let nodes = self.builder.look().await?;
@@ -152,6 +162,12 @@ impl Watcher {
             client.shutdown(source::SHUTDOWN_TIMEOUT).await;
         }
     }
+}
+
+/// Checks the nodes as a new client would, and changes nothing.
+async fn check_anew(builder: LocksBuilder) -> Result<FleetState, CliError> {
+    let nodes = builder.look().await?;
+    Ok(FleetState::new(&nodes, &builder.preflight(&nodes).await?))
 }
 
 fn guessed(max_ttl: Duration) -> String {

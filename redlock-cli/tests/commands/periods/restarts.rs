@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use futures::executor::block_on;
+use futures::future::join_all;
 use redlock::AcquireError;
+use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 
-use crate::support::{Finished, Process, SHORT_TTL, at, client, eventually, finish, quick, set_scan};
+use crate::support::{Finished, Process, SHORT_TTL, at, client, eventually, finish, fleet, quick, set_scan};
 
 const JOB: &[&str] = &["run", "-w", "30", "--once-per", "20h", "nightly", "sh", "-c", "exit 7"];
 const RECORD: &str = "#redlock:aux:period:{redlock:nightly}";
@@ -95,6 +98,35 @@ fn wait_copies_records_of_other_prefixes_to_a_node_that_is_admitted_already() {
 }
 
 #[test]
+fn record_is_copied_between_nodes_with_different_prefixes() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let mut builder = client(&[]);
+    for (server, prefix) in fleet.iter().zip(["a", "b", "c"]) {
+        builder = builder.redis(RedisConfig::from_url(&server.admin_url()).unwrap().prefix(prefix));
+    }
+    let locks = builder.init_blocking().unwrap();
+    locks.lock("job").once_per(Duration::from_secs(3_600)).acquire().unwrap().finish();
+
+    let record = "#redlock:aux:period:{c:job}";
+    eventually("the last node has the record", || has_key(fleet.server(2), record));
+    fleet.server(2).command(&["DEL", record]).unwrap();
+
+    block_on(locks.as_async().copy_periods()).unwrap();
+    assert!(has_key(fleet.server(2), record));
+}
+
+#[test]
+fn init_copies_a_record_that_only_one_admitted_node_has() {
+    let fleet = admitted(RedisFleet::start(3).unwrap());
+    call(&fleet, JOB).exits(7);
+    eventually("all nodes have the record", || fleet.iter().all(|server| has_key(server, RECORD)));
+    fleet.iter().take(2).for_each(|server| drop(server.command(&["DEL", RECORD]).unwrap()));
+
+    call(&fleet, &["init", "--yes"]).exits(0);
+    assert!(fleet.iter().all(|server| has_key(server, RECORD)));
+}
+
+#[test]
 fn running_client_copies_the_record_without_wait() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     call(&fleet, JOB).exits(7);
@@ -132,6 +164,18 @@ fn job_on_several_redis_needs_scan() {
 }
 
 #[test]
+fn jobs_that_start_together_each_need_scan() {
+    let fleet = fleet(3);
+    set_scan(&fleet, false);
+
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
+    let job = |name| locks.as_async().lock(name).once_per(Duration::from_secs(60)).acquire();
+    for result in block_on(join_all(["a", "b", "c"].map(job))) {
+        assert!(matches!(result, Err(AcquireError::CannotListPeriods { .. })), "{result:?}");
+    }
+}
+
+#[test]
 fn job_on_one_redis_needs_no_scan() {
     let fleet = admitted(RedisFleet::start(1).unwrap());
     set_scan(&fleet, false);
@@ -143,7 +187,7 @@ fn job_on_one_redis_needs_no_scan() {
 
 #[test]
 fn wait_readmits_a_node_without_scan() {
-    let rule = redlock::backend::redis::RedisConfig::new("h").restart_guard(true).acl_rule();
+    let rule = RedisConfig::new("h").restart_guard(true).acl_rule();
     let fleet = admitted(RedisFleet::start_with(3, &RedisServer::options().rights(rule)).unwrap());
     fleet.iter().for_each(|server| drop(server.command(&["ACL", "LOG", "RESET"]).unwrap()));
 

@@ -27,6 +27,13 @@ const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum timeout for the requests of administrative operations, such as `init`.
 const MIN_ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The content of all pages of one node's list.
+pub(crate) struct NameList {
+    pub(crate) names: BTreeSet<LockName>,
+    /// The node's own key prefix, if it tells.
+    pub(crate) prefix: Option<Arc<str>>,
+}
+
 impl Driver {
     /// The timeout for each request of an administrative operation, such as `init`.
     pub(crate) fn admin_timeout(&self) -> Duration {
@@ -98,7 +105,7 @@ impl Driver {
 
     /// Lists the names that somebody may hold on a node.
     pub(crate) async fn list(&self, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
-        self.collect_pages(node, Arc::clone(&self.nodes[node]).list()).await
+        Ok(self.collect_pages(node, Arc::clone(&self.nodes[node]).list()).await?.names)
     }
 
     /// Collects all names of a paged listing from one node. `request` fetches the first page.
@@ -106,7 +113,7 @@ impl Driver {
         &self,
         node: usize,
         mut request: NodeFuture<NamePage>,
-    ) -> BoxFuture<'_, Result<BTreeSet<LockName>, NodeError>> {
+    ) -> BoxFuture<'_, Result<NameList, NodeError>> {
         Box::pin(async move {
             if self.is_forked() {
                 return Err(self.fork_error(node));
@@ -118,7 +125,7 @@ impl Driver {
             for _ in 0..MAX_PAGES {
                 let page = reply_within(&*self.env, address, timeout, request).await?;
                 names.extend(page.names);
-                let Some(next) = page.next else { return Ok(names) };
+                let Some(next) = page.next else { return Ok(NameList { names, prefix: page.prefix }) };
                 request = next;
             }
 

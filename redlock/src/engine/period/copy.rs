@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 
 use super::{PeriodError, Register};
-use crate::engine::fleet::Driver;
+use crate::engine::fleet::{Driver, NameList};
 use crate::id::{LockName, MemoryStatus};
 use crate::node::{NodeError, PeriodScope};
 use crate::protocol::Quorum;
@@ -40,9 +40,10 @@ pub(crate) async fn copy_all(
         return copier.copy_own(&is_old).await;
     }
 
-    // A list scans every key of a Redis, so a second one is only worthwhile if there are records.
+    // A list scans every key of a Redis, so avoid a second one if it cannot add anything.
     let all = copier.list(PeriodScope::AllPrefixes, &is_old).await;
-    let own = if all.names.is_empty() { Ok(0) } else { copier.copy_own(&is_old).await };
+    let covers_own = all.names.is_empty() || all.has_one_prefix(driver.nodes().len());
+    let own = if covers_own { Ok(0) } else { copier.copy_own(&is_old).await };
 
     // Copy the records under all prefixes even if our own have failed. Return only this count,
     // because it includes them.
@@ -69,6 +70,15 @@ struct Listing {
     errors: Vec<NodeError>,
     /// The errors of the required nodes that are not responsive.
     skipped: Vec<NodeError>,
+    /// The key prefix of each node that has told it.
+    prefixes: Vec<Arc<str>>,
+}
+
+impl Listing {
+    /// Whether all of these nodes are known to store a record under the same key.
+    fn has_one_prefix(&self, nodes: usize) -> bool {
+        self.prefixes.len() == nodes && self.prefixes.iter().all(|prefix| *prefix == self.prefixes[0])
+    }
 }
 
 impl Copier<'_> {
@@ -109,9 +119,10 @@ impl Copier<'_> {
         let mut listing = Listing::default();
         for (node, list) in lists {
             match list {
-                Ok(names) => {
+                Ok(NameList { names, prefix }) => {
                     listing.responsive.push(node);
                     listing.names.extend(names);
+                    listing.prefixes.extend(prefix);
                     // Count only lists from old nodes, because an added node has no records yet.
                     if is_old(node) {
                         listing.old_lists += 1;
@@ -188,7 +199,7 @@ pub(super) async fn names_on(
     driver: &Driver,
     node: usize,
     scope: PeriodScope,
-) -> (usize, Result<BTreeSet<LockName>, NodeError>) {
+) -> (usize, Result<NameList, NodeError>) {
     let first = Arc::clone(&driver.nodes()[node]).list_periods(scope);
     (node, driver.collect_pages(node, first).await)
 }

@@ -97,7 +97,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     while let Some((node, reply)) = before(&*driver.env, deadline, lists.next()).await.flatten() {
         match reply {
             Ok(found) => {
-                names.extend(found);
+                names.extend(found.names);
                 replies.push((node, Ok(())));
             }
             Err(error) => replies.push((node, Err(error))),

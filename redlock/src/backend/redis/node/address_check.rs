@@ -98,6 +98,9 @@ pub(super) async fn read_master(
     credentials: Option<&Credentials>,
 ) -> Option<Server> {
     let dialer = &state.dialer;
-    let (guard, _) = ConnectionGuard::connect(dialer, server, vec![address], credentials).await.ok()?;
-    dialer.timed("INFO", read_server(&guard.connection)).await.ok()
+    let (guard, _) = ConnectionGuard::dial(dialer, server, vec![address], credentials).await.ok()?;
+
+    let read = dialer.timed("INFO", read_server(&guard.connection));
+    let ((), master) = try_join(guard.log_in(dialer, credentials), read).await.ok()?;
+    Some(master)
 }

@@ -35,8 +35,7 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
     Box::pin(async move {
         let session = node.session()?;
 
-        // Periods are listed without an operator's request, so keep a refusal out of the `ACL LOG`.
-        if matches!(listed, Listed::Periods(_)) && is_scan_denied(&node, &session).await {
+        if is_scan_denied(&node, &session, listed).await {
             let failure = Fault::not_applied(NodeErrorKind::Denied, "the user may not run SCAN");
             return Err(
                 with_scan_hint(failure.with_cause(Cause::NoPermission), listed).to_error(&node.state.address)
@@ -47,12 +46,27 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
 }
 
 /// Whether the ACL certainly forbids `SCAN`. Only Redis 7 and later can tell without trying it.
-async fn is_scan_denied(node: &RedisNode, session: &Session) -> bool {
+///
+/// Periods are listed without an operator's request, so this keeps a refusal out of the `ACL LOG`.
+/// A list of locks saves that round trip, unless the latest test has found a refusal.
+async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> bool {
     if acl::is_expected("+scan", &node.state.config) || !is_at_least(&session.server.compatible, (7, 0)) {
         return false;
     }
 
-    preflight::is_denied(&node.state, session, vec!["SCAN".into(), "0".into()]).await
+    let test = || preflight::is_denied(&node.state, session, vec!["SCAN".into(), "0".into()]);
+    if matches!(listed, Listed::Locks) {
+        let was_denied = *session.is_scan_denied.lock().await;
+        return was_denied && test().await;
+    }
+
+    // The start of a job needs its refusal within one round trip, so it waits for no other test.
+    let latest = session.is_scan_denied.try_lock();
+    let is_denied = test().await;
+    if let Ok(mut latest) = latest {
+        *latest = is_denied;
+    }
+    is_denied
 }
 
 /// Fetches the page at `cursor`. All pages use the same session, because a cursor is only valid in
@@ -66,8 +80,9 @@ fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Val
         // the last, so each is followed by one in the same pipeline.
         let ((names, cursor), ()) = try_join(scanned, confirm_marker(&node, &session)).await?;
 
+        let prefix = Some(node.state.config.server.prefix.as_str().into());
         let next = cursor.map(|cursor| page(node, session, listed, cursor));
-        Ok(NamePage::new(names, next))
+        Ok(NamePage { names, next, prefix })
     })
 }
 

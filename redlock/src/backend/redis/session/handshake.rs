@@ -136,6 +136,7 @@ fn new_session(config: &RedisConfig, connection: &Arc<Connection>, facts: Facts,
         aof,
         first_probe: probe,
         preview: Mutex::new(permissions.map(|permissions| Preview { clocks, permissions, readings })),
+        is_scan_denied: false.into(),
     }
 }
 

@@ -68,6 +68,9 @@ pub(crate) struct Session {
     pub(crate) first_probe: Option<(Instant, Identity)>,
     /// Readings from the handshake. The first preflight check consumes them.
     pub(crate) preview: Mutex<Option<Preview>>,
+    /// Whether the latest list of periods has found that `+scan` is missing. It is locked during that
+    /// test.
+    pub(crate) is_scan_denied: tokio::sync::Mutex<bool>,
 }
 
 impl Session {

@@ -79,6 +79,20 @@ impl ConnectionGuard {
         credentials: Option<&'a Credentials>,
     ) -> BoxFuture<'a, Result<(Self, SocketAddr), Fault>> {
         Box::pin(async move {
+            let (opened, address) = Self::dial(dialer, server, addresses, credentials).await?;
+            opened.log_in(dialer, credentials).await?;
+            Ok((opened, address))
+        })
+    }
+
+    /// Like [`connect`](Self::connect), but leaves the login to the caller.
+    pub(crate) fn dial<'a>(
+        dialer: &'a Dialer,
+        server: &'a Endpoint,
+        addresses: Vec<SocketAddr>,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<(Self, SocketAddr), Fault>> {
+        Box::pin(async move {
             let (stream, address) = dialer.open_at(server, addresses).await?;
             let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
             let opened = Self::start(dialer, connection, reader, ignore_clock);
@@ -91,7 +105,6 @@ impl ConnectionGuard {
                 return Err(failure);
             }
 
-            opened.log_in(dialer, credentials).await?;
             Ok((opened, address))
         })
     }
