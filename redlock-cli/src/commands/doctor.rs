@@ -114,6 +114,7 @@ enum Diagnosis {
 /// Runs the library's preflight checks, and adds those of the command. Changes no node.
 async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readiness), CliError> {
     let nodes = builder.look().await?;
+    let strays = strays::Search::start(builder, nodes.len());
     let mut report = builder.preflight(&nodes).await?;
     let readiness = report.readiness();
 
@@ -135,6 +136,11 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
         let advice = "bring the other nodes back, and do not restart any until `redlock wait` returns";
         let what = format!("no node to spare: {readiness}");
         findings.push(codes::finding(codes::NO_SPARE_NODE, Severity::Warning, None, what, Some(advice)));
+    }
+
+    // If no lock can be acquired, other findings have the cause.
+    if readiness.is_ready() {
+        findings.extend(strays.findings().await);
     }
 
     for finding in findings {
@@ -190,9 +196,6 @@ impl Args {
         }
 
         for finding in attempt.iter().flat_map(Attempt::findings) {
-            report.add(finding);
-        }
-        for finding in strays::findings(builder, &readiness).await {
             report.add(finding);
         }
         for Ignored { what, advice } in variables::ignored() {

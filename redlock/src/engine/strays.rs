@@ -7,6 +7,8 @@ mod search;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+
 use crate::engine::fleet::Driver;
 use crate::engine::query::inspect::{ListError, LongKeys, inspect_all_nodes};
 use crate::engine::stray_checks::Announced;
@@ -22,6 +24,8 @@ pub(crate) use search::find;
 const MAX_SNAPSHOTS: usize = 3;
 /// The time in which a round that is under way reaches all nodes.
 const ROUND_TIME: Duration = Duration::from_secs(1);
+/// The number of names that a search checks concurrently.
+const MAX_CONCURRENT_CHECKS: usize = 256;
 
 /// Checks a name in the background, unless that has just happened.
 pub(crate) fn start_check(driver: &Arc<Driver>, name: &LockName, announced: Announced) {
@@ -115,9 +119,12 @@ pub(crate) async fn lock_without_spare(
         return Ok(None);
     }
 
-    for check in names.iter().filter_map(|name| Check::begin(driver, name)) {
-        check.run(max_ttl).await;
-    }
+    let check = |name: LockName| async move {
+        if let Some(check) = Check::begin(driver, &name) {
+            check.run(max_ttl).await;
+        }
+    };
+    futures::stream::iter(names).for_each_concurrent(MAX_CONCURRENT_CHECKS, check).await;
 
     // Read again, because a lock may just have been on its way to the nodes, or from them.
     driver.env.sleep_until(driver.env.now().saturating_add(ROUND_TIME)).await;

@@ -3,22 +3,37 @@
 use std::collections::BTreeMap;
 
 use redlock::preflight::{Finding, Severity};
-use redlock::{LockName, LocksBuilder, Readiness};
+use redlock::{LockName, LocksBuilder};
+use tokio::task::JoinSet;
 
 use super::codes;
 use crate::permits::readable_name;
 
 const ADVICE: &str = "run `redlock wait`, which removes such keys. The next use of each lock does so too";
 
-/// One finding for each node with stray keys. There are none if the nodes cannot be searched, because
-/// other findings then have the cause, or the store cannot list its locks.
-pub(super) async fn findings(builder: &LocksBuilder, readiness: &Readiness) -> Vec<Finding> {
-    // With one or two nodes, a key that remains is a lock that is taken.
-    if !readiness.is_ready() || readiness.quorum.nodes() < 3 {
-        return Vec::new();
+/// A search in the background, which ends when this is dropped.
+pub(super) struct Search(JoinSet<Vec<Finding>>);
+
+impl Search {
+    pub(super) fn start(builder: &LocksBuilder, nodes: usize) -> Self {
+        let mut task = JoinSet::new();
+
+        // With one or two nodes, a key that remains is a lock that is taken.
+        if nodes >= 3 {
+            task.spawn(search(builder.clone()));
+        }
+        Self(task)
     }
 
-    let Ok(inspector) = builder.clone().inspector().await else { return Vec::new() };
+    /// One finding for each node with stray keys. There are none if the nodes cannot be searched,
+    /// because other findings then have the cause, or the store cannot list its locks.
+    pub(super) async fn findings(self) -> Vec<Finding> {
+        self.0.join_all().await.concat()
+    }
+}
+
+async fn search(builder: LocksBuilder) -> Vec<Finding> {
+    let Ok(inspector) = builder.inspector().await else { return Vec::new() };
     let mut by_node = BTreeMap::<_, Vec<_>>::new();
     for (name, node) in inspector.stray_keys().await.unwrap_or_default() {
         by_node.entry(node).or_default().push(name);

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ROUND_TIME, find_long_keys, snapshot_of};
+use futures::StreamExt as _;
+
+use super::{MAX_CONCURRENT_CHECKS, ROUND_TIME, find_long_keys, snapshot_of};
 use crate::engine::fleet::Driver;
 use crate::engine::query::inspect::ListError;
 use crate::id::LockName;
@@ -32,9 +34,12 @@ pub(crate) async fn find(driver: &Driver, max_ttl: Duration) -> Result<Vec<(Lock
     driver.env.sleep_until(driver.env.now().saturating_add(ROUND_TIME)).await;
     keys.read_again().await;
 
+    let mut snapshots = futures::stream::iter(keys.retain(is_on_minority))
+        .map(|name| async move { (snapshot_of(driver, &name).await, name) })
+        .buffered(MAX_CONCURRENT_CHECKS);
+
     let mut found = Vec::new();
-    for name in keys.retain(is_on_minority) {
-        let snapshot = snapshot_of(driver, &name).await;
+    while let Some((snapshot, name)) = snapshots.next().await {
         let mut strays = long_owners(&snapshot, max_ttl);
         strays.retain(|&(owner, _)| is_outvoted(&snapshot, owner));
 
