@@ -1,6 +1,7 @@
 //! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a
 //! lock.
 
+mod records;
 mod state;
 mod traces;
 
@@ -20,6 +21,7 @@ use crate::output;
 use crate::periods;
 use crate::prompt::confirm;
 use crate::source::{DEFAULT_MAX_TTL, SHUTDOWN_TIMEOUT, Source, stored_max_ttl};
+use records::RecordSearch;
 use state::State;
 use traces::Traces;
 
@@ -86,20 +88,21 @@ impl Args {
 
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "Are you sure that no client holds a lock on these nodes?", refused)?;
-        if !self.yes && !self.force {
-            // A client may have acquired a lock while the question was open.
+        if !self.yes {
+            // A client may have acquired a lock or begun a period while the question was open.
             traces = Traces::find(&builder, &nodes).await?;
         }
 
         // An admission beside a held lock could give that lock a second holder.
         if !self.force {
-            let fleet = await_holders(&builder, &nodes, traces).await?;
+            let fleet = await_holders(&builder, &nodes, &mut traces).await?;
             if fleet == Fleet::InUse {
                 output::line("The nodes are already admitted, so nothing was changed.");
-                return finish(builder.clone().build().await?).await;
+                return finish(builder.clone().build().await?, traces.records).await;
             }
         }
 
+        let records = traces.records;
         drop(nodes);
         let locks = match builder.clone().init().await {
             Err(BuildError::LocksHeld { forced, .. }) if self.force => forced.init().await?,
@@ -108,13 +111,13 @@ impl Args {
         let states = State::of_each(&builder, locks.nodes()).await?;
         output::line("Admitted:");
         state::print(&states);
-        finish(locks).await
+        finish(locks, records).await
     }
 }
 
 /// Makes sure that the next restart loses no record of `--once-per`, and closes the client.
-async fn finish(locks: Locks) -> Result<ExitCode, CliError> {
-    let copied = locks.copy_periods().await;
+async fn finish(locks: Locks, records: RecordSearch) -> Result<ExitCode, CliError> {
+    let copied = if records.needs_copy().await { locks.copy_periods().await } else { Ok(()) };
 
     // A ZooKeeper would otherwise keep the session until its timeout.
     locks.shutdown(SHUTDOWN_TIMEOUT).await;
@@ -155,7 +158,7 @@ enum Fleet {
 async fn await_holders<'a>(
     builder: &LocksBuilder,
     nodes: &'a [Arc<dyn Node>],
-    mut traces: Traces<'a>,
+    traces: &mut Traces<'a>,
 ) -> Result<Fleet, CliError> {
     let stored = nodes.iter().filter_map(|node| stored_max_ttl(node.memory_status()));
     let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
@@ -187,7 +190,7 @@ async fn await_holders<'a>(
 
         // The last search begins after the longest TTL, when the validity of a dead holder is over.
         is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
-        traces = Traces::find(builder, nodes).await?;
+        *traces = Traces::find(builder, nodes).await?;
     }
 }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use redlock::node::{MemoryStatus, Node, NodeError};
 use redlock::{Holder, LockName, LocksBuilder};
+use tokio::task::JoinSet;
 
+use super::records::RecordSearch;
 use super::state::State;
 use crate::exit::CliError;
 use crate::log;
@@ -18,17 +20,19 @@ const MAX_NAMED_LOCKS: usize = 10;
 /// The time that a node gets to describe a holder.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The locks that any node shows.
+/// The locks and records that any node shows.
 pub(super) struct Traces<'a> {
     /// The held locks, each with one node that has it.
     held: BTreeMap<LockName, &'a Arc<dyn Node>>,
     /// The errors of used nodes that have not listed their locks.
     unlisted: Vec<NodeError>,
+    pub(super) records: RecordSearch,
 }
 
 impl<'a> Traces<'a> {
     pub(super) async fn find(builder: &LocksBuilder, nodes: &'a [Arc<dyn Node>]) -> Result<Self, CliError> {
-        let mut traces = Self { held: BTreeMap::new(), unlisted: Vec::new() };
+        let records = RecordSearch::start(nodes);
+        let mut traces = Self { held: BTreeMap::new(), unlisted: Vec::new(), records };
         for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
             match list {
                 Ok(names) => traces.held.extend(names.into_iter().map(|name| (name, node))),
@@ -75,14 +79,25 @@ impl<'a> Traces<'a> {
         );
         if let Some(held) = self.held() {
             output::line("Held now:");
-            for (name, node) in self.held.iter().take(MAX_NAMED_LOCKS) {
-                output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
+            for (name, holder) in self.first_holders().await {
+                output::line(format_args!("  {}  {holder}", readable_name(&name)));
             }
             log::info(format_args!(
                 "warning: {held}. init will not modify nodes while a lock is held, unless --force is given"
             ));
         }
         warn_of_forgotten_locks(nodes, !self.held.is_empty());
+    }
+
+    /// The holders of the locks that are shown.
+    async fn first_holders(&self) -> BTreeMap<LockName, String> {
+        let mut reads = JoinSet::new();
+        for (name, &node) in self.held.iter().take(MAX_NAMED_LOCKS) {
+            let name = name.clone();
+            let node = Arc::clone(node);
+            reads.spawn(async move { (name.clone(), holder(&node, &name).await) });
+        }
+        reads.join_all().await.into_iter().collect()
     }
 }
 
