@@ -95,6 +95,16 @@ impl LockView {
         }
     }
 
+    /// Whether the [occupancy](Self::occupancy) is unknown.
+    fn is_in_doubt(&self) -> bool {
+        !self.has_holder() && !self.is_held_by_nobody()
+    }
+
+    /// Whether there is a [holder](Self::holder). This is much cheaper than describing it.
+    fn has_holder(&self) -> bool {
+        self.writers().any(|owner| self.is_held_by(owner)) || self.confirmed_readers().next().is_some()
+    }
+
     /// The replies in the form that the safety rules take.
     pub(crate) fn snapshot(&self) -> Snapshot {
         let nodes = self.nodes.iter().map(|node| NodeReply {
@@ -172,7 +182,7 @@ impl LockView {
         if self.has_undecided_reader(more) {
             return false;
         }
-        if self.holder().is_some() || self.has_free_quorum() {
+        if self.has_holder() || self.has_free_quorum() {
             return true;
         }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
+use super::LockView;
 use super::rounds::{RETRY_PAUSES, inspect_with_retries};
-use super::{LockView, Occupancy};
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, count_validated};
 use crate::id::LockName;
 use crate::node::{Cause, NodeError, NodeErrorKind};
@@ -21,7 +21,7 @@ pub use error::ListError;
 pub(super) const MAX_CONCURRENT_INSPECTIONS: usize = 1_024;
 
 fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
-    views.iter().filter(|view| view.occupancy() == Occupancy::Unknown)
+    views.iter().filter(|view| view.is_in_doubt())
 }
 
 /// Whether the listed name is not a lock, because it belongs to another program or prefix.

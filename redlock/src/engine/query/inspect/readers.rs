@@ -10,9 +10,8 @@ impl LockView {
     /// The readers of a [shared](crate::Lock::shared) lock that a quorum of nodes names, the oldest
     /// first. Revoked readers that still keep writers out come last.
     pub fn readers(&self) -> Vec<Holding> {
-        let confirmed =
-            self.named_readers().filter(|&reader| self.votes_of_reader(reader) >= self.quorum.size());
-        let mut readers: Vec<Holding> = confirmed.map(|reader| self.describe_reader(reader)).collect();
+        let mut readers: Vec<Holding> =
+            self.confirmed_readers().map(|reader| self.describe_reader(reader)).collect();
         readers.sort_by_key(|reader| (reader.is_revoked, Reverse(reader.held_for)));
 
         // A revocation would stop the live readers too.
@@ -35,6 +34,11 @@ impl LockView {
     pub(super) fn has_undecided_reader(&self, more: usize) -> bool {
         let undecided = self.quorum.size().saturating_sub(more)..self.quorum.size();
         self.named_readers().any(|reader| undecided.contains(&self.votes_of_reader(reader)))
+    }
+
+    /// The readers that a quorum of nodes names.
+    pub(super) fn confirmed_readers(&self) -> impl Iterator<Item = OwnerId> {
+        self.named_readers().filter(|&reader| self.votes_of_reader(reader) >= self.quorum.size())
     }
 
     /// Each reader that any node names, once, in the order of the nodes.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{LockView, NodeView, Occupancy, log};
+use super::{LockView, NodeView, log};
 use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator};
 use crate::id::LockName;
@@ -49,7 +49,7 @@ pub(crate) async fn inspect(driver: &Driver, name: LockName, timeout: Duration) 
 /// connecting to, because its start has only waited for a quorum.
 pub(crate) async fn inspect_when_connected(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let view = inspect(driver, name, timeout).await;
-    if view.occupancy() != Occupancy::Unknown || driver.is_forked() {
+    if !view.is_in_doubt() || driver.is_forked() {
         return view;
     }
 
@@ -136,7 +136,7 @@ pub(crate) fn inspect_with_retries(
         for pause in RETRY_PAUSES {
             let view = inspect(driver, name.clone(), timeout).await;
             // Do not retry in a forked child, which has neither connections nor a timer.
-            if view.occupancy() != Occupancy::Unknown || driver.is_forked() {
+            if !view.is_in_doubt() || driver.is_forked() {
                 return view;
             }
             driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
