@@ -4,7 +4,9 @@
 //! requests at once. A longer `--round-trip` makes up for that.
 
 mod calls;
+mod crowds;
 mod handovers;
+mod scans;
 mod subcommands;
 
 use std::cell::RefCell;
@@ -27,6 +29,7 @@ use super::table::Table;
 const FEW: usize = 3;
 /// How long those locks stay held without a renewal.
 const HOLD_TIME: Duration = Duration::from_secs(3_600);
+const PERIOD: Duration = Duration::from_secs(3_600);
 
 /// How much to measure.
 #[derive(Clone, Debug, clap::Args)]
@@ -116,50 +119,17 @@ impl<'a> Bench<'a> {
     }
 
     async fn count_all(&self) -> Result<()> {
-        let Effort { locks, keys, .. } = *self.effort;
         self.builder().init().await?;
-        self.set_round_trip(self.effort.round_trip);
-        subcommands::count_init(self).await?;
         sleep(FLOOR_LEAD).await;
+        self.set_round_trip(self.effort.round_trip);
+        scans::count_init(self).await?;
 
         self.hold(0..FEW).await?;
         calls::count(self).await?;
         handovers::count(self).await?;
         subcommands::count(self).await?;
-
-        let among_keys = format!("among {keys} other keys");
-        if self.wants_scans(&among_keys) {
-            self.for_other_keys(keys, "redis.call('SET', key, '')")?;
-            self.count_scans(&among_keys).await?;
-            self.for_other_keys(keys, "redis.call('DEL', key)")?;
-        }
-
-        let many_locks = format!("{locks} locks");
-        if self.wants_scans(&many_locks) {
-            self.hold(FEW..locks).await?;
-            self.count_scans(&many_locks).await?;
-        }
-        Ok(())
-    }
-
-    /// Counts the rows that scan all keys. One run is enough, because a stall hardly changes them.
-    async fn count_scans(&self, case: &str) -> Result<()> {
-        let [call, list, wait] = scan_labels(case);
-        if self.wants(&call) {
-            let locks = self.builder().build().await?;
-            self.add(&call, self.count(locks.list()).await?);
-        }
-
-        for (label, subcommand) in [(list, "list"), (wait, "wait")] {
-            if self.wants(&label) && self.command.is_some() {
-                self.add(&label, subcommands::count_one(self, &[subcommand]).await?);
-            }
-        }
-        Ok(())
-    }
-
-    fn wants_scans(&self, case: &str) -> bool {
-        scan_labels(case).iter().any(|label| self.wants(label))
+        scans::count(self).await?;
+        crowds::count(self).await
     }
 
     fn builder(&self) -> LocksBuilder {
@@ -175,21 +145,14 @@ impl<'a> Bench<'a> {
     /// Leaves locks with these numbers on all nodes. They cause no traffic.
     async fn hold(&self, numbers: std::ops::Range<usize>) -> Result<()> {
         let locks = self.builder().takeover_delay(HOLD_TIME).build().await?;
+        // This waits for every node, while `build` returns with a quorum.
+        locks.preflight().await;
 
         for chunk in Vec::from_iter(numbers).chunks(100) {
             let chunk: Vec<_> = chunk.iter().map(|number| locks.lock(format!("held-{number}"))).collect();
             for guard in Lock::acquire_each(chunk).await? {
                 guard.let_expire();
             }
-        }
-        Ok(())
-    }
-
-    /// Runs a Lua statement for each `key` of another program, on every server.
-    fn for_other_keys(&self, count: usize, statement: &str) -> Result<()> {
-        let script = format!("for number = 1, {count} do local key = 'other:' .. number {statement} end");
-        for server in self.servers.iter() {
-            server.command(&["EVAL", &script, "0"])?;
         }
         Ok(())
     }
@@ -241,8 +204,4 @@ impl<'a> Bench<'a> {
 
         self.round_trips.reset();
     }
-}
-
-fn scan_labels(case: &str) -> [String; 3] {
-    ["list", "redlock list", "redlock wait"].map(|call| format!("`{call}`, {case}"))
 }

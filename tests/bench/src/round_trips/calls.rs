@@ -4,13 +4,12 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures::{FutureExt as _, TryFutureExt as _};
-use redlock::{Lock, Locks, Step};
+use redlock::{FencingToken, Lock, Locks, RevokeError, Step};
 use tokio::sync::Notify;
 
-use super::Bench;
+use super::{Bench, PERIOD};
 use crate::Result;
 
-const PERIOD: Duration = Duration::from_secs(3_600);
 const PERMITS: u32 = 8;
 
 pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
@@ -22,6 +21,7 @@ pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
     count_last_permit(bench, &locks, &other).await?;
     count_guards(bench, &locks).await?;
     count_long_locks(bench, &locks).await?;
+    count_revocations(bench, &locks).await?;
     count_elections(bench, &locks).await?;
     count_periods(bench, &locks).await?;
     count_queries(bench, &locks).await
@@ -98,6 +98,22 @@ async fn count_long_locks(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
         bench.count(locks.lock(name).acquire()).await
     };
     bench.row("`acquire`, beside a stray key", beside_stray).await
+}
+
+/// A revocation that has a holder to stop polls for a whole `maxExpiration`, so it is left out.
+async fn count_revocations(bench: &Bench<'_>, locks: &Locks) -> Result<()> {
+    bench
+        .row("`force_revoke`, a free lock", async |name| bench.count(locks.force_revoke(name)).await)
+        .await?;
+
+    let old_token = FencingToken::new(1).ok_or("1 is no token")?;
+    let refusal = || async {
+        match locks.force_revoke_token("held-0", old_token).await {
+            Err(RevokeError::OtherHolder { .. }) => Ok(()),
+            result => Err(format!("{result:?}")),
+        }
+    };
+    bench.row("`force_revoke_token`, another holder", async |_| bench.count(refusal()).await).await
 }
 
 async fn count_elections(bench: &Bench<'_>, locks: &Locks) -> Result<()> {

@@ -6,26 +6,25 @@ use std::process::{Command, Stdio};
 use super::Bench;
 use crate::Result;
 
-/// The words of each row, and those that only the command gets. `NAME` stands for a new name.
-const ROWS: [(&str, &str); 12] = [
+/// The words of each row, and those that only the command gets. `NAME` stands for a new name,
+/// and `held-0` is a held lock.
+const ROWS: [(&str, &str); 15] = [
     ("run NAME true", ""),
     ("run --once-per 1h NAME true", ""),
     ("elect NAME true", ""),
     ("observe --once NAME", ""),
     ("status", ""),
     ("status NAME", ""),
+    ("status held-0", ""),
     ("list", ""),
     ("doctor", "--fail-on error"),
     ("wait", ""),
     ("reset NAME", ""),
     ("revoke NAME", ""),
+    ("revoke --force NAME", ""),
+    ("revoke --force --token 1 held-0", ""),
     ("nodes status", ""),
 ];
-
-/// Counts `init`, which needs a fleet without locks.
-pub(super) async fn count_init(bench: &Bench<'_>) -> Result<()> {
-    count_row(bench, "init", "--yes").await
-}
 
 pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
     for (shown, hidden) in ROWS {
@@ -34,7 +33,7 @@ pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
     Ok(())
 }
 
-async fn count_row(bench: &Bench<'_>, shown: &str, hidden: &str) -> Result<()> {
+pub(super) async fn count_row(bench: &Bench<'_>, shown: &str, hidden: &str) -> Result<()> {
     if bench.command.is_none() {
         return Ok(());
     }
@@ -54,8 +53,8 @@ pub(super) async fn count_one(bench: &Bench<'_>, arguments: &[&str]) -> Result<u
     let output = command.stdin(Stdio::null()).output()?;
     let count = bench.round_trips.count();
 
-    // `observe` exits with 1 if nobody leads.
-    let expected = i32::from(arguments[0] == "observe");
+    // `observe` exits with 1 if nobody leads, and `revoke` if the holder has another token.
+    let expected = i32::from(arguments[0] == "observe" || arguments.contains(&"--token"));
     if output.status.code() != Some(expected) {
         return Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)).into());
     }
