@@ -20,6 +20,7 @@ mod operations;
 mod pending;
 mod period;
 mod shard;
+mod stats;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -127,9 +128,10 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// tokens follow the clocks as described above. In a quorum with the restart guard, it is harmless
 /// if one server loses its data.
 ///
-/// On a server without `-M`, each acquire also reads the server's statistics, which are about 2 KB,
-/// in the same round trip. Do not run `stats reset` there, because that hides earlier evictions.
-/// So does a restart with a memory file (`-e`), which keeps the marker and resets the counters.
+/// On a server without `-M`, an acquire also reads the server's statistics, which are about 2 KB,
+/// in the same round trip. Acquires that are sent together share one reading. Do not run
+/// `stats reset` there, because that hides earlier evictions. So does a restart with a memory file
+/// (`-e`), which keeps the marker and resets the counters.
 ///
 /// A full server can also drop items when it moves memory between item sizes, even with `-M`. Older
 /// versions count those items only when the move ends, and a server with `-M` is checked only every

@@ -18,8 +18,9 @@ use super::codec::{Pipeline, Response};
 use super::connection::Connection;
 use super::failure::protocol_error;
 use super::keys;
-use super::link::{call, number};
+use super::link::call;
 use super::shard::{Session, Shard};
+use super::stats::Stats;
 use crate::backend::fault::Fault;
 use crate::backend::marker::marker_text::Text;
 
@@ -68,6 +69,6 @@ pub(super) async fn is_unflushed(
 }
 
 /// How often the server was flushed since it was started, or since its statistics were reset.
-pub(super) fn flushes(stats: &[(String, String)]) -> Option<u64> {
-    number(stats, "cmd_flush")
+pub(super) fn flushes(stats: &Stats) -> Option<u64> {
+    stats.number("cmd_flush")
 }

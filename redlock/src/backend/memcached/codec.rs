@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use smallvec::SmallVec;
 
 use super::keys;
+use super::stats::Stats;
 
 /// The maximum length of a reply line. memcached's own lines are far shorter.
 const MAX_LINE_BYTES: usize = 2_048;
@@ -49,12 +50,14 @@ pub(super) type Commands = SmallVec<Command, 5>;
 pub(super) struct Pipeline {
     bytes: Vec<u8>,
     commands: Commands,
+    /// Whether the server's statistics must be read after these commands.
+    pub(super) needs_stats: bool,
 }
 
 impl Default for Pipeline {
     /// Preallocates enough for one step of a lock operation with a typical name.
     fn default() -> Self {
-        Self { bytes: Vec::with_capacity(512), commands: Commands::new() }
+        Self { bytes: Vec::with_capacity(512), commands: Commands::new(), needs_stats: false }
     }
 }
 
@@ -186,7 +189,7 @@ pub(super) enum Response {
     /// A read has found this item.
     Item(Item),
     /// The names and values of statistics or settings.
-    Stats(Vec<(String, String)>),
+    Stats(Stats),
     /// The server's memory is full, and nothing was changed.
     Refused(String),
     /// The server rejected the command as unknown or invalid. Later replies may then be out of step
@@ -231,7 +234,7 @@ pub(super) struct Decoder {
     used: usize,
     /// An item whose value has not fully arrived, and the number of bytes still to be consumed.
     body: Option<(Item, usize)>,
-    stats: Vec<(String, String)>,
+    stats: Stats,
     /// The id in the latest reply.
     pub(super) id: Option<u32>,
 }
@@ -318,8 +321,7 @@ impl Decoder {
                 if self.stats.len() >= MAX_STATS_LINES {
                     return Err(ProtocolError("its statistics are not terminated"));
                 }
-                let (name, value) = rest.split_once(' ').unwrap_or((rest, ""));
-                self.stats.push((name.to_owned(), value.to_owned()));
+                self.stats.push(rest);
                 return Ok(None);
             }
             "END" => Response::Stats(std::mem::take(&mut self.stats)),
@@ -382,7 +384,6 @@ mod tests {
     #[test]
     fn split_replies_are_decoded() {
         let item = |value: &[u8], cas, left| Response::Item(Item { value: Some(value.to_vec()), cas, left });
-        let stat = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let expected = [
             Response::Stored,
             Response::NotStored,
@@ -393,8 +394,8 @@ mod tests {
             Response::Missing,
             item(b"a\r\n", 7, None),
             item(b"", u64::MAX, Some(5)),
-            Response::Stats(vec![stat("pid", "1"), stat("time", "2 3")]),
-            Response::Stats(vec![]),
+            Response::Stats(Stats::of(&["pid 1", "time 2 3"])),
+            Response::Stats(Stats::default()),
             Response::Refused("out of memory".to_owned()),
             Response::Unsupported("ERROR".to_owned()),
             Response::Unsupported("CLIENT_ERROR unauthenticated".to_owned()),

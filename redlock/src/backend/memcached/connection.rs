@@ -3,6 +3,10 @@
 //! A connection is never reopened. When it breaks, all its requests fail, and nothing is ever sent
 //! twice. The replies to a pipeline are delivered together, once every expected id has arrived in
 //! the right position. Replies to abandoned requests are read and discarded.
+//!
+//! A pipeline can ask for the statistics as of some time after its last command. All such pipelines
+//! in one write share a single `stats` at its end. A server runs the commands of a connection in
+//! order, so each pipeline gets the first such reading that arrives after its own replies.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::codec::{Command, Commands, Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
+use super::stats::Stats;
 use crate::backend::connection::dial::Stream;
 use crate::backend::connection::reconnect::Control;
 use crate::backend::fault::Fault;
@@ -43,6 +48,8 @@ pub(super) struct Connection {
 pub(super) struct Inbox {
     requests: mpsc::UnboundedReceiver<Request>,
     expected: VecDeque<Expected>,
+    /// The pipelines that have all their replies, and wait for the next shared statistics.
+    awaiting_stats: Vec<(oneshot::Sender<Outcome>, Exchange)>,
     waiting: Arc<AtomicUsize>,
     reply_count: Arc<AtomicU64>,
     misses_have_ids: Arc<AtomicBool>,
@@ -64,7 +71,30 @@ struct Expected {
     /// The replies so far, excluding those to echoes.
     replies: Vec<Response>,
     sent: Instant,
-    sender: oneshot::Sender<Outcome>,
+    recipient: Recipient,
+}
+
+/// The recipient of the replies to a pipeline.
+#[derive(Debug)]
+enum Recipient {
+    /// Its caller, immediately.
+    Caller(oneshot::Sender<Outcome>),
+    /// Its caller, together with the next shared statistics.
+    CallerWithStats(oneshot::Sender<Outcome>),
+    /// The callers that wait for statistics. The pipeline is their shared `stats`.
+    Sharers,
+}
+
+impl Expected {
+    fn new(commands: Commands, recipient: Recipient, sent: Instant) -> Self {
+        Self { replies: Vec::with_capacity(commands.len()), commands, received: 0, sent, recipient }
+    }
+
+    fn fail(self, outcome: Outcome) {
+        if let Recipient::Caller(sender) | Recipient::CallerWithStats(sender) = self.recipient {
+            let _ = sender.send(outcome);
+        }
+    }
 }
 
 /// How a request ended.
@@ -82,6 +112,8 @@ pub(super) enum Outcome {
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) replies: Vec<Response>,
+    /// The statistics from after the pipeline's last command, if it has asked for them.
+    pub(super) stats: Option<Arc<Stats>>,
     pub(super) sent: Instant,
     pub(super) received: Instant,
 }
@@ -99,6 +131,7 @@ pub(super) fn pair() -> (Arc<Connection>, Inbox) {
     let inbox = Inbox {
         requests,
         expected: VecDeque::new(),
+        awaiting_stats: Vec::new(),
         waiting: Arc::clone(&connection.waiting),
         reply_count: Arc::clone(&connection.reply_count),
         misses_have_ids: Arc::clone(&connection.misses_have_ids),
@@ -116,10 +149,11 @@ impl Connection {
     /// Queues the pipeline immediately, behind all earlier requests. Dropping the returned future
     /// discards the replies, but does not cancel the request.
     pub(super) fn call(&self, pipeline: Pipeline, env: &dyn Env) -> impl Future<Output = Outcome> + use<> {
-        let (bytes, commands) = pipeline.into_parts(self.misses_have_ids.load(Ordering::Relaxed));
         let (sender, receiver) = oneshot::channel();
-        let replies = Vec::with_capacity(commands.len());
-        let expected = Expected { commands, received: 0, replies, sent: env.now(), sender };
+        let recipient =
+            if pipeline.needs_stats { Recipient::CallerWithStats(sender) } else { Recipient::Caller(sender) };
+        let (bytes, commands) = pipeline.into_parts(self.misses_have_ids.load(Ordering::Relaxed));
+        let expected = Expected::new(commands, recipient, env.now());
 
         // The request is counted first, because its reply may arrive before `send` returns.
         self.waiting.fetch_add(1, Ordering::AcqRel);
@@ -164,12 +198,7 @@ impl Inbox {
                     // The sender lives as long as this task, so this does not happen.
                     let Some(request) = request else { return ended() };
                     flushed = false;
-                    self.expect(request, &mut output);
-
-                    // Batch any other queued requests into the same write.
-                    while output.len() - written < MAX_UNSENT_BYTES && let Ok(request) = self.requests.try_recv() {
-                        self.expect(request, &mut output);
-                    }
+                    self.expect_batch(request, &mut output, written + MAX_UNSENT_BYTES, env);
                 }
                 done = write(&mut writer, &output[written..]), if !flushed => match done {
                     Ok(Some(0)) => return failure::closed("it accepts no more data", self.has_replied()),
@@ -201,6 +230,26 @@ impl Inbox {
         self.reply_count.load(Ordering::Acquire) > 0
     }
 
+    /// Queues `first` for writing, and further requests until `output` reaches `limit`. Ends the
+    /// batch with `stats` if any of them needs that.
+    fn expect_batch(&mut self, first: Request, output: &mut Vec<u8>, limit: usize, env: &dyn Env) {
+        let batch_start = self.expected.len();
+        self.expect(first, output);
+        while output.len() < limit
+            && let Ok(request) = self.requests.try_recv()
+        {
+            self.expect(request, output);
+        }
+
+        let needs_stats = |expected: &Expected| matches!(expected.recipient, Recipient::CallerWithStats(_));
+        if self.expected.range(batch_start..).any(needs_stats) {
+            let misses_have_ids = self.misses_have_ids.load(Ordering::Relaxed);
+            let (bytes, commands) = Pipeline::default().stats().into_parts(misses_have_ids);
+            let expected = Expected::new(commands, Recipient::Sharers, env.now());
+            self.expect(Request { bytes, expected }, output);
+        }
+    }
+
     /// Queues a request for writing, and its replies for matching.
     fn expect(&mut self, request: Request, output: &mut Vec<u8>) {
         output.extend(request.bytes);
@@ -229,7 +278,7 @@ impl Inbox {
             }
 
             if expected.received >= expected.commands.len() {
-                self.complete_oldest(env);
+                self.complete_oldest(env)?;
             }
         }
 
@@ -242,13 +291,38 @@ impl Inbox {
         oldest.commands.get(oldest.received).copied()
     }
 
-    /// Passes the replies of the oldest pipeline to its caller.
-    fn complete_oldest(&mut self, env: &dyn Env) {
-        let Some(Expected { replies, sent, sender, .. }) = self.expected.pop_front() else { return };
+    /// Passes the replies of the oldest pipeline to their recipient.
+    fn complete_oldest(&mut self, env: &dyn Env) -> Result<(), Fault> {
+        let Some(Expected { replies, sent, recipient, .. }) = self.expected.pop_front() else {
+            return Ok(());
+        };
+        let mut exchange = Exchange { replies, stats: None, sent, received: env.now() };
+
+        match recipient {
+            Recipient::Caller(sender) => self.reply(sender, exchange),
+            Recipient::CallerWithStats(sender) => self.awaiting_stats.push((sender, exchange)),
+            Recipient::Sharers => {
+                let Some(Response::Stats(stats)) = exchange.replies.pop() else {
+                    return Err(self.mismatch());
+                };
+                self.share(&Arc::new(stats));
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the pipelines that the server ran before it reported these statistics.
+    fn share(&mut self, stats: &Arc<Stats>) {
+        for (sender, exchange) in std::mem::take(&mut self.awaiting_stats) {
+            self.reply(sender, Exchange { stats: Some(Arc::clone(stats)), ..exchange });
+        }
+    }
+
+    fn reply(&self, sender: oneshot::Sender<Outcome>, exchange: Exchange) {
         self.waiting.fetch_sub(1, Ordering::AcqRel);
 
         // The send fails if the caller has gone.
-        let _ = sender.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
+        let _ = sender.send(Outcome::Replied(exchange));
     }
 
     /// The failure for a reply that does not belong to the next command.
@@ -282,11 +356,14 @@ impl Inbox {
     /// Fails all pending requests, because the connection has ended.
     pub(super) fn end(&mut self, why: &Fault) {
         self.requests.close();
+        for (sender, _) in self.awaiting_stats.drain(..) {
+            let _ = sender.send(Outcome::Lost(why.clone()));
+        }
         for expected in self.expected.drain(..) {
-            let _ = expected.sender.send(Outcome::Lost(why.clone()));
+            expected.fail(Outcome::Lost(why.clone()));
         }
         while let Ok(request) = self.requests.try_recv() {
-            let _ = request.expected.sender.send(Outcome::NotSent(why.clone()));
+            request.expected.fail(Outcome::NotSent(why.clone()));
         }
         self.waiting.store(0, Ordering::Release);
     }
@@ -340,7 +417,7 @@ mod tests {
     fn number_of(reply: &Response) -> u8 {
         match reply {
             Response::Item(item) => item.cas as u8,
-            Response::Stats(stats) => stats[0].1.parse().unwrap(),
+            Response::Stats(stats) => stats.number("number").unwrap() as u8,
             _ => 0,
         }
     }

@@ -1,30 +1,30 @@
 //! Keeps new locks off a server that has evicted items.
 //!
 //! Most servers run without `-M` and never fill up, so the setting alone is no reason to refuse
-//! them. Instead, each acquire sends `stats` behind its `add`, in the same pipeline. If the lock
-//! was free because the server had evicted it, the counters in that reply show an eviction.
+//! them. Instead, each acquire waits for a `stats` that follows its `add` on the same connection.
+//! If the lock was free because the server had evicted it, that happened before the `add`. The
+//! counters only grow, so any later reading shows it, and concurrent acquires can
+//! [share one](super::connection). An earlier reading would prove nothing.
 //!
 //! The counters do not say which item was evicted, or when. A server therefore stays refused until
 //! it restarts.
 
 use super::config::MemcachedConfig;
-use super::link::{field, number};
+use super::stats::Stats;
 use crate::node::{Code, Finding};
 use crate::protocol::safety::eviction::may_have_evicted;
-
-type Stats = [(String, String)];
 
 /// The default of `ext_item_size`. A lock is smaller than that, so it stays in memory.
 const DEFAULT_EXT_ITEM_SIZE: u64 = 512;
 
 /// Whether an acquire must read the counters of a server with these settings.
 pub(super) fn needs_counters(settings: &Stats, config: &MemcachedConfig) -> bool {
-    !config.allow_eviction && field(settings, "evictions") != Some("off")
+    !config.allow_eviction && settings.field("evictions") != Some("off")
 }
 
 pub(super) fn has_evicted(stats: &Stats) -> bool {
     let dropped_by_moves = ["slab_reassign_evictions_nomem", "slab_reassign_busy_deletes"];
-    may_have_evicted(number(stats, "evictions"), dropped_by_moves.map(|name| number(stats, name)))
+    may_have_evicted(stats.number("evictions"), dropped_by_moves.map(|name| stats.number(name)))
 }
 
 /// The error about a server that has evicted items. It leaves out their number, so that it stays
@@ -51,8 +51,8 @@ pub(super) fn findings(stats: &Stats, settings: &Stats, config: &MemcachedConfig
         return vec![drops_from_disk()];
     }
 
-    match field(settings, "evictions") {
-        Some("off") if field(settings, "slab_reassign") == Some("yes") => {
+    match settings.field("evictions") {
+        Some("off") if settings.field("slab_reassign") == Some("yes") => {
             vec![Finding::never_evicts(), moves_pages()]
         }
         Some("off") => vec![Finding::never_evicts()],
@@ -63,8 +63,8 @@ pub(super) fn findings(stats: &Stats, settings: &Stats, config: &MemcachedConfig
 
 /// Whether extstore is in use, and takes items as small as a lock.
 fn moves_locks_to_disk(stats: &Stats, settings: &Stats) -> bool {
-    let has_extstore = field(stats, "extstore_limit_maxbytes").is_some();
-    has_extstore && number(settings, "ext_item_size").is_some_and(|size| size < DEFAULT_EXT_ITEM_SIZE)
+    let has_extstore = stats.field("extstore_limit_maxbytes").is_some();
+    has_extstore && settings.number("ext_item_size").is_some_and(|size| size < DEFAULT_EXT_ITEM_SIZE)
 }
 
 /// extstore drops items even with `-M`, and does not count them as evictions.

@@ -5,13 +5,12 @@ use std::time::Duration;
 use super::codec::{Pipeline, Response};
 use super::config::MemcachedConfig;
 use super::failure::protocol_error;
-use super::link::{call, field, number};
+use super::link::call;
 use super::shard::{Session, Shard};
+use super::stats::Stats;
 use super::{eviction, keys};
 use crate::backend::fault::Fault;
 use crate::node::{Code, Effect, Examination, Finding, Forecast, Hazard, Level, is_this_machine};
-
-type Stats = [(String, String)];
 
 /// The value sizes with which to test for free memory. memcached allocates memory per size class,
 /// and these fall into the classes of typical locks and counters.
@@ -50,7 +49,7 @@ impl Shard {
 
         // Test for free memory only if eviction is off. A server that evicts is never full, and the
         // test could make it evict a lock.
-        if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
+        if settings.field("evictions") == Some("off") && self.is_full(session).await? {
             let reason = self.full(Effect::None).detail;
             examination.findings.push(Finding::refuses_writes(&reason));
         }
@@ -105,13 +104,13 @@ fn restart_advice(config: &MemcachedConfig) -> &'static str {
 
 /// Reports further risks of losing locks: a proxy, a lack of memory, and flushes.
 fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<Finding>) {
-    if field(settings, "proxy_enabled") == Some("yes") {
+    if settings.field("proxy_enabled") == Some("yes") {
         findings.push(Code::Proxy.warning("is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it").with_advice("connect to those servers directly"));
     }
 
     findings.extend(memory_usage(stats, settings).and_then(|forecast| forecast.finding));
 
-    if field(settings, "flush_enabled") == Some("yes") {
+    if settings.field("flush_enabled") == Some("yes") {
         let advice = if is_guarded {
             "start it with -F; the restart guard protects locks, but each flush_all stops new ones for maxExpiration"
         } else {
@@ -125,7 +124,7 @@ fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: 
 fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<Finding>) {
     findings.extend(connection_usage(stats, settings).and_then(|forecast| forecast.finding));
 
-    if let Some(after) = number(settings, "idle_timeout")
+    if let Some(after) = settings.number("idle_timeout")
         && after > 0
     {
         findings.push(Finding::closes_idle(Duration::from_secs(after)));
@@ -144,7 +143,7 @@ fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Ve
         );
     }
 
-    if field(settings, "auth_enabled_ascii") == Some("no") && !is_this_machine(host) {
+    if settings.field("auth_enabled_ascii") == Some("no") && !is_this_machine(host) {
         findings.push(
             Code::NoLogin
                 .warning("requires no login")
@@ -156,7 +155,7 @@ fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Ve
 /// Rates how close the server is to refusing locks or clients.
 fn forecasts(stats: &Stats, settings: &Stats, config: &MemcachedConfig) -> Vec<Forecast> {
     // A cache that may evict is normally full, and keeps granting locks.
-    let is_cache = config.allow_eviction && field(settings, "evictions") != Some("off");
+    let is_cache = config.allow_eviction && settings.field("evictions") != Some("off");
     let memory =
         if is_cache { Some(Forecast::harmless(Hazard::Memory)) } else { memory_usage(stats, settings) };
 
@@ -164,8 +163,8 @@ fn forecasts(stats: &Stats, settings: &Stats, config: &MemcachedConfig) -> Vec<F
 }
 
 fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
-    let used = number(stats, "bytes")?;
-    let limit = number(settings, "maxbytes")?;
+    let used = stats.number("bytes")?;
+    let limit = settings.number("maxbytes")?;
 
     // `bytes` omits the padding of items to their size class. By default each class is a quarter
     // larger than the previous one, so the server can be full at 80 %.
@@ -176,7 +175,7 @@ fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
 
 fn connection_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
     // `maxconns` limits all descriptors, including the server's own.
-    let own = number(stats, "reserved_fds").unwrap_or(0).saturating_add(OTHER_DESCRIPTORS);
-    let limit = number(settings, "maxconns")?.saturating_sub(own);
-    Some(Forecast::of_connections(number(stats, "curr_connections")?, limit))
+    let own = stats.number("reserved_fds").unwrap_or(0).saturating_add(OTHER_DESCRIPTORS);
+    let limit = settings.number("maxconns")?.saturating_sub(own);
+    Some(Forecast::of_connections(stats.number("curr_connections")?, limit))
 }

@@ -12,6 +12,7 @@ use super::codec::{Pipeline, Response};
 use super::connection::{self, Connection, Exchange, Outcome};
 use super::failure::{may_need_tls, of_dial, protocol_error};
 use super::shard::{Marker, Session, Shard};
+use super::stats::Stats;
 use super::version::{self, Quirks};
 use super::{addresses, canary, eviction, keys};
 use crate::backend::access::credentials::Credentials;
@@ -255,7 +256,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     };
 
     let ServerInfo { process, version, quirks, shown } = validate_server(stats, settings)?;
-    if shard.config.is_guarded() && field(settings, "proxy_enabled") == Some("yes") {
+    if shard.config.is_guarded() && settings.field("proxy_enabled") == Some("yes") {
         let detail = "this is memcached's built-in proxy, which hides restarts of the servers behind it; \
              connect to those servers directly, or turn the restart guard off if a lost lock does no harm";
         return Err(Fault::not_applied(NodeErrorKind::Unsupported, detail).into());
@@ -331,16 +332,6 @@ fn update_clock(
     Ok(())
 }
 
-/// The value of the statistic with this name.
-pub(super) fn field<'a>(stats: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    stats.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
-}
-
-/// The value of the statistic with this name, parsed as a number.
-pub(super) fn number(stats: &[(String, String)], name: &str) -> Option<u64> {
-    field(stats, name)?.parse().ok()
-}
-
 /// A server, as its statistics and settings describe it.
 struct ServerInfo {
     process: Process,
@@ -351,22 +342,21 @@ struct ServerInfo {
 }
 
 /// Checks that the server can be a node.
-fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) -> Result<ServerInfo, Fault> {
+fn validate_server(stats: &Stats, settings: &Stats) -> Result<ServerInfo, Fault> {
     let unsupported = |detail: &str| Err(Fault::not_applied(NodeErrorKind::Unsupported, detail));
-    let version = field(stats, "version").ok_or_else(|| protocol_error("it does not report its version"))?;
+    let version = stats.field("version").ok_or_else(|| protocol_error("it does not report its version"))?;
     let Some(numbers) = version::numbers(version).filter(|&numbers| numbers >= (1, 6, 0)) else {
         let version: String = version.chars().take(40).collect();
         return unsupported(&format!("the server is version {version:?}; memcached 1.6 or later is needed"));
     };
 
-    let required = |name| {
-        number(stats, name).ok_or_else(|| protocol_error("it does not report its pid, time or uptime"))
-    };
+    let required =
+        |name| stats.number(name).ok_or_else(|| protocol_error("it does not report its pid, time or uptime"));
     let pid = required("pid")?;
     let shown = required("time")?;
     let uptime = required("uptime")?;
 
-    if field(settings, "cas_enabled") == Some("no") {
+    if settings.field("cas_enabled") == Some("no") {
         return unsupported(
             "the server was started without CAS values (-C), and so cannot check a lock's owner; start it \
              without -C",
@@ -496,7 +486,7 @@ async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<
 pub(super) async fn ping(shard: &Shard, connection: &Connection) -> Result<(), Fault> {
     let exchange = call(shard, connection, Pipeline::default().stats()).await?;
     let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Ok(()) };
-    let Some(shown) = number(stats, "time") else { return Ok(()) };
+    let Some(shown) = stats.number("time") else { return Ok(()) };
 
     if shard.clock().is_ahead_of(shown, exchange.sent) {
         let detail = "the server's clock has fallen behind, so the client is reconnecting to read it again";

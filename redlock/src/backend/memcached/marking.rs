@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::clock::MAX_END;
 use super::codec::{Item, Pipeline, Response};
-use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
 use crate::backend::connection::reconnect::ControlRequest;
@@ -30,7 +29,7 @@ impl Shard {
         let [Response::Stats(stats), rest @ ..] = exchange.replies.as_slice() else {
             return Err(self.unexpected(session));
         };
-        let shown = number(stats, "time").ok_or_else(|| self.unexpected(session))?;
+        let shown = stats.number("time").ok_or_else(|| self.unexpected(session))?;
         self.note_time(shown, &exchange);
 
         let counter_bound = match (session.marker.stored(), rest) {
@@ -106,7 +105,7 @@ impl Shard {
         let [Response::Stats(stats), marker, canary @ ..] = exchange.replies.as_slice() else {
             return Err(self.unexpected(&session));
         };
-        let shown = number(stats, "time").ok_or_else(|| self.unexpected(&session))?;
+        let shown = stats.number("time").ok_or_else(|| self.unexpected(&session))?;
         self.note_time(shown, &exchange);
 
         let is_too_early = new.not_before.is_some_and(|micros| shown.saturating_mul(1_000_000) < micros);

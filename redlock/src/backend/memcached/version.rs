@@ -1,6 +1,6 @@
 //! The differences between the versions of memcached, as far as locks are concerned.
 
-use super::link::field;
+use super::stats::Stats;
 
 /// How a server differs from others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,8 +12,8 @@ pub(super) struct Quirks {
 }
 
 impl Quirks {
-    pub(super) fn of(version: (u32, u32, u32), settings: &[(String, String)]) -> Self {
-        let takes_flushes = field(settings, "flush_enabled") != Some("no");
+    pub(super) fn of(version: (u32, u32, u32), settings: &Stats) -> Self {
+        let takes_flushes = settings.field("flush_enabled") != Some("no");
         Self {
             refuses_to_delete: version < (1, 6, 13),
             flush_spares_what_is_read: version >= (1, 6, 25) && takes_flushes,
@@ -47,11 +47,11 @@ mod tests {
 
     #[test]
     fn quirks_follow_version_and_settings() {
-        let settings = |value: &str| vec![("flush_enabled".to_owned(), value.to_owned())];
+        let settings = |value: &str| Stats::of(&[&format!("flush_enabled {value}")]);
         assert!(Quirks::of((1, 6, 25), &settings("yes")).flush_spares_what_is_read);
         assert!(!Quirks::of((1, 6, 25), &settings("no")).flush_spares_what_is_read);
         assert!(!Quirks::of((1, 6, 24), &settings("yes")).flush_spares_what_is_read);
-        assert!(Quirks::of((1, 6, 12), &[]).refuses_to_delete);
-        assert!(!Quirks::of((1, 6, 13), &[]).refuses_to_delete);
+        assert!(Quirks::of((1, 6, 12), &Stats::default()).refuses_to_delete);
+        assert!(!Quirks::of((1, 6, 13), &Stats::default()).refuses_to_delete);
     }
 }

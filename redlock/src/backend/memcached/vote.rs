@@ -20,7 +20,7 @@ use super::counter::{self, Counter, CounterChange, Next};
 use super::ends::Write;
 use super::pending::Sent;
 use super::shard::{Marker, Session, Shard};
-use super::{eviction, keys, link};
+use super::{eviction, keys};
 use crate::backend::record::refused;
 use crate::id::{Instant, LockName, OwnerToken, millis_up};
 use crate::node::{
@@ -39,7 +39,7 @@ pub(super) struct Snapshot {
     pub(super) counter: Option<Item>,
     /// Whether the marker is the one that the session has validated, or none is required.
     pub(super) is_marked: bool,
-    /// Whether the pipeline asked for the server's counters, and they show an eviction.
+    /// Whether the pipeline asked for the server's statistics, and they show an eviction.
     pub(super) has_evicted: bool,
     /// A time that the server's clock had reached before the read, in seconds.
     min_seconds: u64,
@@ -125,7 +125,7 @@ impl Vote {
     }
 
     /// Sends `pipeline`, followed by the reads for a snapshot. The pipeline has at most one
-    /// command, and may end with `stats`. Returns that command's reply, and the snapshot.
+    /// command. Returns that command's reply, and the snapshot.
     pub(super) async fn run_and_read(
         &mut self,
         mut pipeline: Pipeline,
@@ -153,10 +153,9 @@ impl Vote {
         let marker = if is_guarded { self.pop_item(replies)? } else { None };
         let counter = if has_counter { self.pop_item(replies)? } else { None };
         let main = self.pop_item(replies)?;
-        let stats = replies.pop_if(|reply| matches!(reply, Response::Stats(_)));
         let reply = replies.pop();
 
-        let has_evicted = matches!(stats, Some(Response::Stats(stats)) if eviction::has_evicted(&stats));
+        let has_evicted = exchange.stats.as_deref().is_some_and(eviction::has_evicted);
         let is_marked = match (&self.session.marker, marker) {
             (Marker::Unguarded, _) => true,
             (Marker::Marked { stored, .. }, Some(marker)) if !is_canary_lost && marker.value == *stored => {
@@ -195,7 +194,7 @@ impl Vote {
 
         let exchange = self.run(Pipeline::default().stats()).await?;
         let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Err(self.unexpected()) };
-        let shown = link::number(stats, "time").ok_or_else(|| self.unexpected())?;
+        let shown = stats.number("time").ok_or_else(|| self.unexpected())?;
         self.shard.note_time(shown, &exchange);
         Ok(are_over_at(shown))
     }
@@ -212,9 +211,7 @@ impl Vote {
     /// Stores the lock unless somebody has it. Returns whether it was stored.
     pub(super) async fn add(&mut self, end: u64) -> Result<(bool, Snapshot), NodeError> {
         let mut pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
-        if self.checks_evictions {
-            pipeline = pipeline.stats();
-        }
+        pipeline.needs_stats = self.checks_evictions;
 
         // The request is recorded before it is sent, in case this future is dropped meanwhile.
         let sent = Sent { connection: self.session.number, process: self.session.process, end };
