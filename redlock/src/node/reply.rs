@@ -27,6 +27,8 @@ pub struct Grant {
     pub(crate) process: Option<Incarnation>,
     /// For a reader's extension: whether the node knows that a writer has stored `counter`.
     pub(crate) is_writers_counter: bool,
+    /// The time to take off the validity, because the node can vouch for only the rest.
+    pub(crate) deduction: Duration,
 }
 
 impl Grant {

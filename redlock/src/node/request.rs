@@ -29,6 +29,9 @@ pub struct AcquireRequest {
     /// The caller's place in the [wait queue](super::Abilities::has_queue). `None` to ignore the
     /// queue.
     pub place: Option<QueuePlace>,
+    /// The most that the node may [deduct](super::Grant::deduction) from the validity, less the
+    /// time that it takes to reply.
+    pub(crate) leeway: Duration,
 }
 
 /// Asks a node to extend a hold.
@@ -56,6 +59,8 @@ pub struct ExtendRequest {
     pub description: Option<Description>,
     #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis waits for replicas"))]
     pub(crate) notice: Option<ReplyNotice>,
+    /// See [`AcquireRequest::leeway`].
+    pub(crate) leeway: Duration,
 }
 
 /// Asks a node to raise the fencing counter of a name.
@@ -74,6 +79,8 @@ pub struct RaiseRequest {
     pub deadline: Instant,
     /// The value to raise it to.
     pub fence: Raise,
+    /// See [`AcquireRequest::leeway`]. A raise gains no validity, so its deduction has no effect.
+    pub(crate) leeway: Duration,
 }
 
 /// Asks a node to release a name.
@@ -159,6 +166,7 @@ impl AcquireRequest {
             fence: None,
             description: None,
             place: None,
+            leeway: Duration::ZERO,
         }
     }
 }
@@ -176,6 +184,7 @@ impl ExtendRequest {
             restore: false,
             description: None,
             notice: None,
+            leeway: Duration::ZERO,
         }
     }
 }
@@ -183,7 +192,7 @@ impl ExtendRequest {
 impl RaiseRequest {
     /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant, fence: Raise) -> Self {
-        Self { name, owner, mode: LockMode::Exclusive, ttl, deadline, fence }
+        Self { name, owner, mode: LockMode::Exclusive, ttl, deadline, fence, leeway: Duration::ZERO }
     }
 }
 

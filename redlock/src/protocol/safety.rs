@@ -124,6 +124,8 @@
 //! | A refused connection or a restart never overrides a sentinel's report | `Suspect::is_cleared`, `SentinelReport::replaces` | `planned_failover` | `every_order_is_safe_or_refused_or_a_stated_limit` |
 //! | A renewal waits until each replica has acknowledged it | `Follower::decide` | `planned_failover` | `only_a_renewal_waits_for_every_replica` |
 //! | A lock ends within `max_ttl` of a proof that its master had no successor. A successor's quarantine begins only once most sentinels name it | `Succession::proves`, `Succession::may_get_marker` | `no_successor` | `scenarios::isolated_master`, `no_proof_is_later_than_the_successors_marker` |
+//! | If that proof is too old for a key's whole time, the difference is taken off the round's validity | `Succession::deduction`, `Round::deduct` | `no_successor` | `age_of_the_proof_is_deducted_up_to_the_leeway`, `greatest_deduction_shortens_the_validity` |
+//! | No such deduction reaches into a minimum hold time or a long step | `LeaseMachine::leeway` | | `minimum_hold_time_stays_covered`, `long_step_stays_covered` |
 //! | Sentinels count by their ids, against the greatest number that they report | `Census::record`, `Census::named_by` | `no_successor` | `no_seed_gives_two_holders`, `each_flaw_gives_two_holders` |
 //! | A replica that was away proves nothing for `max_ttl` | `Attachment::observe`, `Attachment::counts` | `no_successor` | `no_seed_gives_two_holders`, `each_flaw_gives_two_holders` |
 //! | Without a majority of sentinels, a master counts only if each other named one is the same server, replaced or gone | `Choice::of`, `Claim::replaces`, `Claim::is_gone` | `one_store` | `independent_masters_need_a_majority` |

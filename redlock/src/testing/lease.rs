@@ -156,7 +156,15 @@ impl Lease {
         let round = self.rounds[round];
         let vote = Some(Validated::assumed(vote));
         let counter = counter.map(Validated::assumed);
-        lease::Event::Vote(VoteEvent { round, node, vote, counter, is_writers_counter: false, key_effect })
+        lease::Event::Vote(VoteEvent {
+            round,
+            node,
+            vote,
+            counter,
+            is_writers_counter: false,
+            deduction: Duration::ZERO,
+            key_effect,
+        })
     }
 
     fn last_round(&self) -> RoundId {

@@ -91,7 +91,8 @@ impl Held {
     }
 
     /// How much of the validity is left. Zero if the lock is lost or released. To start work only
-    /// if enough is left, use [`step`](Held::step).
+    /// if enough is left, use [`step`](Held::step). Behind Sentinel, even a new lock can have much
+    /// less than its TTL left.
     pub fn remaining(&self) -> Duration {
         if self.is_valid() { self.valid_until().saturating_since(self.now()) } else { Duration::ZERO }
     }

@@ -94,6 +94,8 @@ pub(crate) struct VoteEvent {
     /// Whether the node knows that `counter` was stored by a writer. This only matters when a
     /// reader extends its lock.
     pub(crate) is_writers_counter: bool,
+    /// The time that this grant takes off the round's validity.
+    pub(crate) deduction: Duration,
     /// Whether the request left a key on the node, or `None` if it was not allowed to create one.
     /// This is separate from `vote`, because a grant leaves a key even if its vote is rejected.
     pub(crate) key_effect: Option<KeyEffect>,
@@ -102,7 +104,15 @@ pub(crate) struct VoteEvent {
 impl VoteEvent {
     /// An unknown vote for a node whose request is still open. It can only make a round fail.
     pub(crate) fn missing(round: RoundId, node: usize) -> Self {
-        Self { round, node, vote: None, counter: None, is_writers_counter: false, key_effect: None }
+        Self {
+            round,
+            node,
+            vote: None,
+            counter: None,
+            is_writers_counter: false,
+            deduction: Duration::ZERO,
+            key_effect: None,
+        }
     }
 }
 
@@ -178,6 +188,7 @@ impl LockSession {
             votes: VoteTally::new(self.quorum),
             servers: Servers::default(),
             valid_until,
+            deduction: Duration::ZERO,
             open: self.quorum.nodes(),
             kind,
         });
@@ -188,7 +199,7 @@ impl LockSession {
     /// Records a reply in the node's account, and in its round if that is still open.
     #[inline]
     pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
-        let VoteEvent { round, node, vote, counter, key_effect, .. } = reply;
+        let VoteEvent { round, node, vote, counter, deduction, key_effect, .. } = reply;
         let vote = vote.map_or(Vote::Unknown, Validated::into_inner);
 
         // Record the effect even if the round has ended, because a key that was created late must
@@ -210,6 +221,12 @@ impl LockSession {
         let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
         if has_key && let Some(account) = self.nodes.get_mut(node) {
             account.record_grant(self.requested_until);
+        }
+
+        if !deduction.is_zero()
+            && let Some(round) = self.round(round)
+        {
+            round.deduct(deduction);
         }
 
         self.on_vote(round, node, vote, counter.map(Validated::into_inner));

@@ -6,6 +6,7 @@ mod advice;
 mod announced;
 mod clocks;
 mod cluster;
+mod deductions;
 mod disagreement;
 mod discovery;
 mod forming;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::listing::{MasterInfo, read_info};
+use super::succession::NeededProof;
 use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
 use super::{SentinelState, isolation, succession};
@@ -21,8 +22,9 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
-use crate::node::{Cause, Effect, ExtendRequest, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
-use crate::protocol::safety::failover::succession::proof_needed;
+use crate::node::{Cause, Effect, ExtendRequest, Grant, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
+use crate::protocol::DriftFactor;
+use crate::protocol::renewal_pace::spare_validity;
 use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
 
 /// The shortest timeout of a check.
@@ -44,17 +46,19 @@ enum Write {
 /// The details of a vote that are needed to confirm it.
 pub(super) struct Vote {
     ttl: Duration,
+    leeway: Duration,
     write: Write,
     notice: Option<ReplyNotice>,
 }
 
 impl Vote {
-    pub(super) fn of_grant(ttl: Ttl) -> Self {
-        Self { ttl: ttl.get(), write: Write::Grant, notice: None }
+    pub(super) fn of_grant(ttl: Ttl, leeway: Duration) -> Self {
+        Self { ttl: ttl.get(), leeway, write: Write::Grant, notice: None }
     }
 
     pub(super) fn of_renewal(request: &ExtendRequest) -> Self {
-        Self { ttl: request.ttl.get(), write: Write::Renewal, notice: request.notice.clone() }
+        let notice = request.notice.clone();
+        Self { ttl: request.ttl.get(), leeway: request.leeway, write: Write::Renewal, notice }
     }
 }
 
@@ -84,30 +88,8 @@ struct HeldGrant {
     timeout: Duration,
     /// `None` if the write needs no proof that the master has no successor.
     proof: Option<NeededProof>,
-    callback: Box<dyn FnOnce(Result<(), Fault>) + Send>,
-}
-
-/// The proof that the master has no successor, as far as one grant needs it.
-#[derive(Clone, Copy)]
-struct NeededProof {
-    as_of: Instant,
-    /// When to stop waiting for it. That is before the caller gives up, so that it learns why.
-    give_up_at: Instant,
-}
-
-impl NeededProof {
-    /// Returns `None` without the restart guard, because a successor then has no quarantine.
-    fn of(state: &SentinelState, session: &Session, ttl: Duration, timeout: Duration) -> Option<Self> {
-        let max_ttl = session.marker.marker()?.node_set.max_ttl;
-        let timeout = if timeout.is_zero() {
-            state.node.config.server.access.reply_timeout(MIN_TIMEOUT)
-        } else {
-            timeout
-        };
-        let now = state.node.env.now();
-        let as_of = proof_needed(now, ttl, max_ttl, state.node.config.is_max_ttl_stated);
-        Some(Self { as_of, give_up_at: now.saturating_add(timeout / 8 * 7) })
-    }
+    /// Gets the time to take off the validity.
+    callback: Box<dyn FnOnce(Result<Duration, Fault>) + Send>,
 }
 
 /// A grant after its first check.
@@ -135,11 +117,11 @@ pub(super) fn send(
     callback: ReplyTo<Reply>,
     send: impl FnOnce(ReplyTo<Reply>),
 ) {
-    let Vote { ttl, write, notice } = vote;
+    let Vote { ttl, leeway, write, notice } = vote;
     let state_for_reply = Arc::clone(state);
     let connection = Arc::clone(&session.connection);
     let timeout = give_up_at.unwrap_or_default().saturating_since(state.node.env.now());
-    let proof = NeededProof::of(state, session, ttl, timeout);
+    let proof = NeededProof::of(state, session, ttl, leeway, proof_timeout(state, timeout));
     let pipelined_check = Arc::new(OnceLock::new());
     let known_check = Arc::clone(&pipelined_check);
 
@@ -154,13 +136,17 @@ pub(super) fn send(
         // Request a missing proof now, so that it arrives together with the check.
         let is_granted = matches!(reply, Ok(Reply::Granted(_)));
         let proof = match proof {
-            Some(needed) if is_granted && !succession::prove(&state_for_reply, needed.as_of) => Some(needed),
+            Some(needed)
+                if is_granted && succession::prove(&state_for_reply, needed) != Some(Duration::ZERO) =>
+            {
+                Some(needed)
+            }
             _ => None,
         };
 
         let address = Arc::clone(&state_for_reply.node.address);
-        let callback = Box::new(move |result: Result<(), Fault>| match result {
-            Ok(()) => callback(reply),
+        let callback = Box::new(move |result: Result<Duration, Fault>| match result {
+            Ok(deduction) => callback(reply.map(|reply| deduct(reply, deduction))),
             Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
         });
         let grant = HeldGrant { connection, ttl, write, timeout, proof, callback };
@@ -170,6 +156,18 @@ pub(super) fn send(
     // A renewal almost always succeeds, so request its check now instead of waiting for the reply.
     if write == Write::Renewal {
         pipelined_check.get_or_init(|| state.failover.checks.request(timeout));
+    }
+}
+
+/// The time that a request with this timeout has for its proof. A timeout of zero stands for none.
+fn proof_timeout(state: &SentinelState, timeout: Duration) -> Duration {
+    if timeout.is_zero() { state.node.config.server.access.reply_timeout(MIN_TIMEOUT) } else { timeout }
+}
+
+fn deduct(reply: Reply, deduction: Duration) -> Reply {
+    match reply {
+        Reply::Granted(grant) => Reply::Granted(Grant { deduction, ..grant }),
+        Reply::Refused(_) => reply,
     }
 }
 
@@ -232,7 +230,8 @@ pub(super) async fn confirm_as_renewal(
     session: &Session,
     ttl: Ttl,
 ) -> Result<(), Fault> {
-    let proof = NeededProof::of(state, session, ttl.get(), Duration::ZERO);
+    let leeway = spare_validity(ttl, DriftFactor::DEFAULT);
+    let proof = NeededProof::of(state, session, ttl.get(), leeway, proof_timeout(state, Duration::ZERO));
     confirm(state, session, Write::Renewal, ttl.get(), proof).await
 }
 
@@ -258,7 +257,7 @@ async fn confirm(
         write,
         timeout: Duration::ZERO,
         proof,
-        callback: Box::new(|result| drop(sender.send(result))),
+        callback: Box::new(|result| drop(sender.send(result.map(drop)))),
     };
 
     state.failover.checks.push(grant, None);
@@ -372,12 +371,13 @@ async fn check(state: &SentinelState, timeout: Duration) -> Result<CheckedMaster
     Ok(CheckedMaster { connection: Arc::clone(connection), position, is_isolated })
 }
 
-/// Returns the result of a grant after a check on `connection`, or `None` if the grant must wait.
+/// Returns the result of a grant after a check on `connection`, or `None` if the grant must wait. A
+/// success has the time to take off the validity.
 fn conclude(
     state: &SentinelState,
     connection: &Arc<Connection>,
     checked: &CheckedGrant,
-) -> Option<Result<(), Fault>> {
+) -> Option<Result<Duration, Fault>> {
     if !Arc::ptr_eq(connection, &checked.grant.connection) {
         return Some(Err(ended()));
     }
@@ -400,19 +400,22 @@ fn conclude(
 
     // An objection or an isolated master explains more than a missing proof does.
     let may_count = !matches!(decision, Decision::Refuse(_)) && !checked.is_isolated;
-    if may_count
-        && let Some(proof) = checked.grant.proof
-        && !succession::prove(state, proof.as_of)
-    {
-        return (state.node.env.now() >= proof.give_up_at).then(|| Err(succession::refusal(state)));
-    }
+    let deduction = match checked.grant.proof {
+        Some(proof) if may_count => match succession::prove(state, proof) {
+            Some(deduction) => deduction,
+            None => {
+                return (state.node.env.now() >= proof.give_up_at).then(|| Err(succession::refusal(state)));
+            }
+        },
+        _ => Duration::ZERO,
+    };
 
     match decision {
         Decision::Wait => None,
         Decision::Refuse(objection) => Some(Err(refusal(&objection))),
         // Do not warn about gaps for a release, because a lost release cannot give a lock two
         // holders.
-        Decision::Count(_) if checked.grant.write == Write::Release => Some(Ok(())),
+        Decision::Count(_) if checked.grant.write == Write::Release => Some(Ok(deduction)),
         Decision::Count(gaps) => {
             if awaits_acks && gaps.is_empty() {
                 report_protection(state);
@@ -425,7 +428,7 @@ fn conclude(
             if checked.is_isolated {
                 return Some(Err(isolation::refusal()));
             }
-            Some(Ok(()))
+            Some(Ok(deduction))
         }
     }
 }

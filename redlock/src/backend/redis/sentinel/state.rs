@@ -70,10 +70,24 @@ pub(super) struct SuccessionState {
     pub(super) evidence: Succession<Endpoint>,
     /// The latest instant for which a lock has needed proof.
     pub(super) needed: Instant,
+    /// Whether the age of the proof has cost a lock some of its validity.
+    pub(super) has_deducted: bool,
     pub(super) roster: Roster,
 }
 
 impl SuccessionState {
+    /// The number of sentinels to poll in the time that usually passes between two polls.
+    ///
+    /// Without the replicas, a proof takes half of the sentinels. At the usual pace, it would grow
+    /// too old for the locks that already feel its age, and they would have to wait for a new one.
+    pub(super) fn polls_per_pause(&self) -> u32 {
+        if !self.has_deducted || !self.evidence.misses_replica() {
+            return 1;
+        }
+
+        u32::try_from(self.evidence.sentinels().div_ceil(2)).unwrap_or(u32::MAX).max(1)
+    }
+
     /// The addresses to query besides the `listed` ones.
     pub(super) fn other_sentinels(&self, listed: &[Endpoint]) -> Vec<Endpoint> {
         self.roster.others(listed, self.evidence.reported_sentinels())
@@ -233,6 +247,26 @@ mod tests {
         }
 
         assert_eq!([1, 2, 3, 4].map(|port| state.knows(&local(port))), [true, true, true, false]);
+    }
+
+    #[test]
+    fn polls_speed_up_only_for_shortened_locks_that_depend_on_the_sentinels() {
+        let mut state = SuccessionState { has_deducted: true, ..SuccessionState::default() };
+        state.evidence.record_listed_sentinels(5);
+        state.evidence.follow(vec![local(1)], START);
+        assert_eq!(state.polls_per_pause(), 1);
+
+        // No sentinel has listed the replicas, so the master's own list proves nothing.
+        state.evidence.record_listing(
+            &Listing { requested_at: START, replicas: Vec::new() },
+            0,
+            MAX_TTL,
+            START,
+        );
+        assert_eq!(state.polls_per_pause(), 3);
+
+        state.has_deducted = false;
+        assert_eq!(state.polls_per_pause(), 1);
     }
 
     #[test]

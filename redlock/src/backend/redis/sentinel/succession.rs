@@ -1,8 +1,9 @@
 //! Collects the evidence for [the rule](crate::protocol::safety::failover::succession) that a
 //! master has no successor.
 //!
-//! The regular polls and checks usually keep the proof recent enough. This module asks all
-//! sentinels only for a lock that needs a newer one, or for a master that needs a marker.
+//! The regular polls and checks usually keep the proof recent enough, at least for a shortened
+//! validity. This module asks all sentinels only for a lock that needs a newer one, or for a master
+//! that needs a marker.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,20 +18,54 @@ use crate::backend::settings::endpoint::Endpoint;
 use crate::id::Instant;
 use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::failover::Listing;
+use crate::protocol::safety::failover::succession::proof_needed;
 
 /// The pause after a round in which too few sentinels have named the master.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The pause between two lookups of the replicas' names.
 const LOOKUP_PAUSE: Duration = Duration::from_secs(10);
 
-/// Whether the master had no successor at `needed`. If that is unknown, asks for newer evidence.
-pub(super) fn prove(state: &SentinelState, needed: Instant) -> bool {
+/// The proof that the master has no successor, as far as one grant needs it.
+#[derive(Clone, Copy)]
+pub(super) struct NeededProof {
+    /// A proof as of this instant covers the whole validity.
+    as_of: Instant,
+    /// The holder can spare the validity from now until this instant. Waiting for the grant uses
+    /// that up, just as a deduction does.
+    leeway_ends_at: Instant,
+    /// When to stop waiting for it. That is before the caller gives up, so that it learns why.
+    pub(super) give_up_at: Instant,
+}
+
+impl NeededProof {
+    /// Returns `None` without the restart guard, because a successor then has no quarantine.
+    pub(super) fn of(
+        state: &SentinelState,
+        session: &Session,
+        ttl: Duration,
+        leeway: Duration,
+        timeout: Duration,
+    ) -> Option<Self> {
+        let now = state.node.env.now();
+        Some(Self {
+            as_of: proof_needed(now, ttl, max_ttl(session)?, state.node.config.is_max_ttl_stated),
+            leeway_ends_at: now.saturating_add(leeway),
+            give_up_at: now.saturating_add(timeout / 8 * 7),
+        })
+    }
+}
+
+/// Returns the time to take off a grant's validity. If the proof is too old for the grant, asks for
+/// newer evidence and returns `None`.
+pub(super) fn prove(state: &SentinelState, needed: NeededProof) -> Option<Duration> {
+    let leeway = needed.leeway_ends_at.saturating_since(state.node.env.now());
     let mut succession = state.failover.succession();
-    if succession.evidence.proves(needed, &state.node.protections) {
-        return true;
+    if let Some(deduction) = succession.evidence.deduction(needed.as_of, leeway, &state.node.protections) {
+        succession.has_deducted |= !deduction.is_zero();
+        return Some(deduction);
     }
 
-    succession.needed = succession.needed.max(needed);
+    succession.needed = succession.needed.max(needed.as_of);
     let misses_replica = succession.evidence.misses_replica();
     drop(succession);
 
@@ -38,7 +73,7 @@ pub(super) fn prove(state: &SentinelState, needed: Instant) -> bool {
     if !misses_replica {
         state.failover.acks_due.notify_one();
     }
-    false
+    None
 }
 
 /// Records the master's replicas and offset, and asks for whatever keeps them from counting.
@@ -93,7 +128,7 @@ pub(super) fn refusal(state: &SentinelState) -> Fault {
     let detail = format!(
         "this master may have been replaced: fewer than half of the sentinels, or of those in addrs, have confirmed it \
          in time, and a replica is missing, is unannounced, has just returned or cannot be queried by this client; \
-         {}. If they are only distant, raise nodeTimeout, or set maxExpiration 15 s above the TTL",
+         {}. If they are only distant, raise nodeTimeout, or set maxExpiration 15 s above the TTL and any takeover delay",
         how_to_reach_sentinels(state)
     );
     Fault::not_applied(NodeErrorKind::NotReady, detail).with_cause(Cause::TooFewSentinels)

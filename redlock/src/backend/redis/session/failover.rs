@@ -23,10 +23,11 @@ pub(crate) type Identification = Option<Result<Resp3Frame, Fault>>;
 /// node does without one.
 ///
 /// # Contract
-/// An implementation chooses the server, and otherwise only refuses or delays:
+/// An implementation chooses the server, and otherwise only refuses, delays or shortens:
 ///
-/// - It never makes a grant, alters one, or turns a refusal or an error into one. A grant that it
-///   withholds becomes an error with an unknown effect, so that the lock is released.
+/// - It never makes a grant, or turns a refusal or an error into one. It alters a grant only by a
+///   deduction from its validity. A grant that it withholds becomes an error with an unknown
+///   effect, so that the lock is released.
 /// - It never sends a vote itself. It may repeat a release or a period record on any server,
 ///   because those only remove their own owner's key, or replace an older record.
 /// - It ensures that the server is the announced one. The node relies on that instead of comparing

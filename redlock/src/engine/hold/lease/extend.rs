@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use super::descriptions::Sending;
 use super::replies::VoteRequest;
-use super::requests::Route;
+use super::requests::{Route, leeway};
 use super::state::LockState;
 use super::subscribers::Topic;
 use super::subscription::Subscription;
@@ -165,6 +165,11 @@ impl Lease {
         request.mode = self.mode;
         request.fence = raise_to.map(|token| Raise::new(token.get(), retention));
         request.description = description;
+
+        // A caller that extends the lock itself relies on getting the whole TTL.
+        if kind == RequestKind::Renewal {
+            request.leeway = self.inspect(|machine, _| leeway(&self.driver, machine, ttl, started));
+        }
 
         let mut envelope = Envelope::new(kind, self.node_timeout, started);
         envelope.expires_at = envelope.expires_at.min(deadline);

@@ -4,6 +4,7 @@
 //! is decided.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Lease;
 use super::failure::end_split_round;
@@ -64,6 +65,7 @@ impl Lease {
             vote: counted.map(|reply| reply.with(vote_of(reply.get()))),
             counter: counted.and_then(counter_of),
             is_writers_counter: counted.is_some_and(has_writers_counter),
+            deduction: counted.map_or(Duration::ZERO, deduction_of),
             key_effect,
         };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
@@ -211,4 +213,10 @@ fn counter_of(reply: Validated<&Reply>) -> Option<Validated<u64>> {
 /// it reports.
 fn has_writers_counter(reply: Validated<&Reply>) -> bool {
     matches!(reply.get(), Reply::Granted(grant) if grant.is_writers_counter)
+}
+
+/// The time that a grant takes off the validity.
+fn deduction_of(reply: Validated<&Reply>) -> Duration {
+    let Reply::Granted(grant) = reply.get() else { return Duration::ZERO };
+    grant.deduction
 }

@@ -9,9 +9,12 @@ use std::time::Duration;
 use super::Lease;
 use super::renewals::renewal_timeout;
 use crate::engine::dispatch::submit;
+use crate::engine::fleet::Driver;
 use crate::engine::fleet::release_hold::ReleaseHold;
-use crate::id::Instant;
+use crate::id::{Instant, Ttl};
 use crate::node::{NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, ReplyNotice, ReplyTo};
+use crate::protocol::renewal_pace::spare_validity;
+use crate::protocol::safety::lease::LeaseMachine;
 use crate::protocol::safety::session::{NextRequest, RoundId};
 use crate::protocol::{Envelope, RequestKind, Sent};
 
@@ -133,6 +136,7 @@ impl Lease {
         let ttl = self.inspect(|machine, now| machine.on_nodes(machine.ttl(), now));
         let mut request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
         request.mode = self.mode;
+        request.leeway = self.inspect(|machine, now| leeway(&self.driver, machine, ttl, now));
 
         // A raise is part of the acquisition, so the caller's wait limit ends it too.
         let give_up_at = self.give_up_at.map_or(deadline, |at| at.min(deadline));
@@ -183,6 +187,17 @@ impl Lease {
             },
         );
     }
+}
+
+/// How much validity a round that asks for `key_time` may give up. Only a node behind Sentinel
+/// takes any.
+#[inline]
+pub(super) fn leeway(driver: &Driver, machine: &LeaseMachine, key_time: Ttl, now: Instant) -> Duration {
+    if !driver.awaits_replicas {
+        return Duration::ZERO;
+    }
+
+    machine.leeway(spare_validity(machine.ttl(), driver.drift), key_time, now)
 }
 
 /// The end of the wait for a reply: `timeout` after the request was sent, but no later than

@@ -17,6 +17,10 @@
 //! because its sentinels have forgotten the others. A majority of the list and half of all
 //! sentinels need not have a member in common.
 //!
+//! A proof may be too old for a lock's whole time. The grant then counts as if it had been
+//! requested that much earlier, so the difference is [deducted](Succession::deduction) from its
+//! validity.
+//!
 //! Each instant is the time at which a request was sent, so late replies cannot make a proof seem
 //! newer. The type parameter `A` is the address of a server.
 
@@ -36,8 +40,9 @@ use attachment::{Attachment, Look, MAX_UNWATCHED};
 use census::Census;
 pub(crate) use census::Naming;
 
-/// The earliest instant for which a lock needs proof, if its request was sent at `sent`. A key
-/// that outlasts `max_ttl` needs a new proof, which covers as much of it as any proof can.
+/// The earliest instant for which a lock needs proof to gain its whole validity, if its request was
+/// sent at `sent`. A key that outlasts `max_ttl` needs a new proof, which covers as much of it as
+/// any proof can.
 pub(crate) fn proof_needed(
     sent: Instant,
     ttl: Duration,
@@ -103,6 +108,22 @@ impl<A: Clone + PartialEq> Succession<A> {
     pub(crate) fn proves(&self, needed: Instant, protections: &Protections) -> bool {
         let proven_at = self.master.as_ref().and_then(|master| master.proven_at);
         proven_at >= Some(needed) || !protections.no_successor()
+    }
+
+    /// The time to take off the validity of a grant that needs proof as of `needed`. `None` if that
+    /// is more than `leeway`, so the grant must wait for a newer proof.
+    pub(crate) fn deduction(
+        &self,
+        needed: Instant,
+        leeway: Duration,
+        protections: &Protections,
+    ) -> Option<Duration> {
+        if self.proves(needed, protections) {
+            return Some(Duration::ZERO);
+        }
+
+        let deduction = needed.saturating_since(self.master.as_ref()?.proven_at?);
+        (deduction <= leeway).then_some(deduction)
     }
 
     /// Whether the master may get a new marker: more than half of the sentinels have named it since

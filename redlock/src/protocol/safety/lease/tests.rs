@@ -5,6 +5,7 @@ mod clock_jumps;
 mod guard_end;
 mod holds;
 mod inner_steps;
+mod leeway;
 mod leftovers;
 mod long_steps;
 mod rivals;
@@ -63,7 +64,7 @@ const TOP: u64 = 9;
 fn grant_of(round: RoundId, node: usize, key_effect: Option<KeyEffect>) -> VoteEvent {
     let vote = Some(Validated::assumed(Vote::Granted));
     let counter = Some(Validated::assumed(TOP));
-    VoteEvent { round, node, vote, counter, is_writers_counter: false, key_effect }
+    VoteEvent { round, node, vote, counter, is_writers_counter: false, deduction: Duration::ZERO, key_effect }
 }
 
 /// A lease that was asked for at 0, and whose caller takes the grant at `millis`.

@@ -1,5 +1,7 @@
 //! Counts the votes of one round, and decides it.
 
+use std::time::Duration;
+
 use super::{Conclusion, NextRequest, RoundId};
 use crate::id::Instant;
 use crate::protections::Protections;
@@ -14,6 +16,8 @@ pub(super) struct Round {
     pub(super) servers: Servers,
     /// The end of the validity if a quorum grants.
     pub(super) valid_until: Instant,
+    /// The time that grants have taken off `valid_until`.
+    pub(super) deduction: Duration,
     /// Requests without a reply.
     pub(super) open: usize,
     pub(super) kind: Kind,
@@ -48,6 +52,12 @@ impl Round {
         {
             fencing.record(node, counter);
         }
+    }
+
+    /// Shortens the validity for a grant. The greatest deduction covers all others.
+    pub(super) fn deduct(&mut self, deduction: Duration) {
+        self.valid_until = self.valid_until.saturating_sub(deduction.saturating_sub(self.deduction));
+        self.deduction = self.deduction.max(deduction);
     }
 
     /// Adds a request to `due` for each granting node whose fencing counter must be raised to the

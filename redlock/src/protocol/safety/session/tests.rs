@@ -32,6 +32,7 @@ fn reply(round: RoundId, node: usize, vote: Vote, key_effect: Option<KeyEffect>)
         vote: Some(Validated::assumed(vote)),
         counter: (vote == Granted).then_some(Validated::assumed(9)),
         is_writers_counter: false,
+        deduction: Duration::ZERO,
         key_effect,
     }
 }
@@ -102,6 +103,45 @@ fn lock_is_held_only_after_one_raise_has_stored_its_token() {
 
         session.on_raise(round, 0, raised);
         assert_eq!(session.conclude(round, true, at(0)), conclusion);
+    }
+}
+
+fn deducting(round: RoundId, node: usize, millis: u64) -> VoteEvent {
+    VoteEvent { deduction: Duration::from_millis(millis), ..reply(round, node, Granted, None) }
+}
+
+#[test]
+fn greatest_deduction_shortens_the_validity() {
+    for (deductions, until) in [([0, 0, 0], 100), ([30, 0, 0], 70), ([10, 30, 20], 70), ([30, 10, 30], 70)] {
+        let (mut session, round) = acquiring();
+        for (node, millis) in deductions.into_iter().enumerate() {
+            session.on_reply(deducting(round, node, millis));
+        }
+
+        assert_eq!(session.conclude(round, true, at(0)), held_until(until, Some(9)), "{deductions:?}");
+    }
+}
+
+#[test]
+fn quorum_is_late_at_the_end_of_the_shortened_validity() {
+    for (now, conclusion) in [(69, held_until(70, Some(9))), (70, FAILED)] {
+        let (mut session, round) = granted(&[9]);
+        session.on_reply(deducting(round, 1, 30));
+
+        assert_eq!(session.conclude(round, true, at(now)), conclusion);
+    }
+}
+
+#[test]
+fn deduction_shortens_only_its_own_extension() {
+    for (millis, until) in [(30, 120), (60, 100)] {
+        let mut session = held(Granted, KEY);
+        let round = extend(&mut session, times(100, 150), &[Granted]);
+        let other = extend(&mut session, times(100, 160), &[Granted, Granted]);
+        session.on_reply(deducting(round, 1, millis));
+
+        assert_eq!(session.conclude(round, true, at(50)), held_until(until, None));
+        assert_eq!(session.conclude(other, true, at(50)), held_until(160, None));
     }
 }
 

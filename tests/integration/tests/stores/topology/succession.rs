@@ -1,5 +1,6 @@
-//! A lock needs proof that its master has no successor. Most locks here have the longest TTL, so
-//! each needs a proof that is newer than its request.
+//! A lock needs proof that its master has no successor. Most locks here have the longest TTL, and
+//! need all of it because their renewals are limited. So each needs a proof that is newer than its
+//! request.
 
 use std::io::Write as _;
 use std::net::TcpStream;
@@ -10,7 +11,7 @@ use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 pub(super) fn guarded(config: RedisConfig) -> Locks {
-    block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).init()).unwrap()
+    block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).renew_at_most(LONG / 2).init()).unwrap()
 }
 
 #[track_caller]
@@ -198,7 +199,8 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
 fn only_a_stated_longest_ttl_allows_an_older_proof() {
     let group = slow_sentinels();
     drop(guarded(by_sentinels(&group)));
-    let builder = patient().redis(by_sentinels(&group)).ttl(Duration::from_secs(30));
+    let builder =
+        patient().redis(by_sentinels(&group)).ttl(Duration::from_secs(30)).renew_at_most(Duration::ZERO);
     let stated = block_on(builder.clone().max_ttl(LONG).build()).unwrap();
     let adopted = block_on(builder.build()).unwrap();
     assert_grants_and_renews(&stated);

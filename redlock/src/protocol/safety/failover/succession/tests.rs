@@ -76,6 +76,23 @@ fn lock_needs_proof_within_the_longest_ttl_of_its_end() {
 }
 
 #[test]
+fn age_of_the_proof_is_deducted_up_to_the_leeway() {
+    let leeway = Duration::from_millis(10);
+    let deduction = |client: &Succession<u8>, needed| {
+        client.deduction(at(needed), leeway, &Protections::default()).map(|time| time.as_millis())
+    };
+    let mut client = Succession::default();
+    assert_eq!(deduction(&client, 0), None);
+
+    client.connect(vec![OLD], 1, at(0));
+    assert_eq!(deduction(&client, 0), None);
+
+    client.named(&0, &OLD, None, at(100));
+    let deductions = [99, 100, 101, 110, 111].map(|needed| deduction(&client, needed));
+    assert_eq!(deductions, [Some(0), Some(0), Some(1), Some(10), None]);
+}
+
+#[test]
 fn longest_ttl_from_the_marker_allows_no_older_proof_than_the_default() {
     let needed = |is_stated| proof_needed(at(200_000), MAX_TTL / 3, MAX_TTL * 4, is_stated);
     assert_eq!(needed(true), at(90_000));

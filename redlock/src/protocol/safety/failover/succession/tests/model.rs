@@ -18,7 +18,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::super::super::{ListedReplica, Listing};
 use super::super::attachment::{Attachment, MAX_UNWATCHED};
-use super::super::{Naming, Succession, Tenure};
+use super::super::{Naming, Succession, Tenure, proof_needed};
 use crate::id::Instant;
 use crate::protections::Protections;
 use crate::protocol::safety::tests::at;
@@ -310,10 +310,14 @@ impl World {
         }
     }
 
-    /// The latest end of a lock that the old master's client could get now.
+    /// The latest end of a lock that the old master's client could get now. It asks for the longest
+    /// TTL, and accepts any deduction that leaves a second.
     fn old_lock_until(&self) -> Option<u64> {
-        let is_proven = |seconds: &u64| self.old.proves(instant(*seconds), &Protections::default());
-        (self.now + 1 - MAX_TTL..=self.now).rev().find(is_proven).map(|proof| proof + MAX_TTL)
+        let ttl = Duration::from_secs(MAX_TTL);
+        let needed = proof_needed(instant(self.now), ttl, ttl, true);
+        let leeway = Duration::from_secs(MAX_TTL - 1);
+        let deduction = self.old.deduction(needed, leeway, &Protections::default())?;
+        Some(self.now + MAX_TTL - deduction.as_secs())
     }
 
     /// The successor grants locks from the end of its quarantine until it returns, and renews them

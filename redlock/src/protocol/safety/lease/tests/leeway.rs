@@ -1,0 +1,62 @@
+//! The validity that a round may give up.
+
+use super::*;
+
+const SPARE: Duration = Duration::from_secs(4);
+const NANO: Duration = Duration::from_nanos(1);
+
+/// The leeway of the first round.
+fn of_acquire(terms: Terms) -> Duration {
+    let quorum = Quorum::majority(1).unwrap();
+    let (lease, Acquire { ttl, .. }) =
+        LeaseMachine::acquire(quorum, Protections::default(), DriftFactor::DEFAULT, terms, None, at(0));
+    lease.leeway(SPARE, ttl, at(0))
+}
+
+fn of_renewal(lease: &mut LeaseMachine, millis: u64) -> Duration {
+    let extension = lease.extend(Length::FullTtl, &[None], DriftFactor::DEFAULT, at(millis));
+    lease.leeway(SPARE, extension.ttl, at(millis))
+}
+
+#[test]
+fn renewed_lock_gives_up_what_it_can_spare() {
+    for terms in [PLAIN, Terms { takeover_delay: 60 * SECOND, ..PLAIN }] {
+        assert_eq!(of_acquire(terms), SPARE);
+        assert_eq!(of_renewal(&mut delivered(terms), 3_000), SPARE);
+    }
+}
+
+#[test]
+fn round_within_a_ttl_of_the_renewal_limit_gives_up_nothing() {
+    let limited = |limit| Terms { renew_limit: Some(limit), ..PLAIN };
+    assert_eq!(of_acquire(limited(10 * SECOND)), SPARE);
+    assert_eq!(of_acquire(limited(10 * SECOND - NANO)), Duration::ZERO);
+
+    let mut lease = delivered(limited(13 * SECOND));
+    assert_eq!(of_renewal(&mut lease, 3_000), SPARE);
+    assert_eq!(of_renewal(&mut lease, 3_001), Duration::ZERO);
+
+    assert_eq!(of_renewal(&mut after(PLAIN, &[Event::Stall]), 0), Duration::ZERO);
+}
+
+#[test]
+fn minimum_hold_time_stays_covered() {
+    let held_for = |seconds: u32| Terms { at_least: Some(seconds * SECOND), ..PLAIN };
+    assert_eq!([6, 7, 10, 20].map(|seconds| of_acquire(held_for(seconds)).as_secs()), [4, 3, 0, 0]);
+    assert_eq!(of_renewal(&mut delivered(held_for(10)), 3_000), 3 * SECOND);
+
+    // No proof covers more than the longest validity, however long the key lasts.
+    assert_eq!(of_acquire(Terms { takeover_delay: 60 * SECOND, ..held_for(29) }), SECOND);
+}
+
+#[test]
+fn long_step_stays_covered() {
+    let leeway = |millis| {
+        let mut lease = delivered(PLAIN);
+        lease.begin_wait(0, request_for(millis), Ttl::MAX, DriftFactor::DEFAULT, at(0)).unwrap();
+        of_renewal(&mut lease, 0)
+    };
+
+    // The keys stay for the step and a quarter of the TTL.
+    assert_eq!([3_500, 6_500, 27_500, 60_000].map(leeway), [SPARE, SECOND, Duration::ZERO, Duration::ZERO]);
+}
