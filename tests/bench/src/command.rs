@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::document::Document;
+use crate::document::{Document, appendix_of};
 use crate::harness::Effort;
 use crate::section::Section;
 use crate::{
@@ -18,14 +19,14 @@ use crate::{
 struct Command {
     #[command(subcommand)]
     what: What,
-    /// Put the chapter into this document, between its marks
+    /// Put the chapters into this document, between their marks; can be repeated
     #[arg(long, global = true, value_name = "DOCUMENT")]
-    write: Option<PathBuf>,
+    write: Vec<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum What {
-    /// All of the others, one after the other; with `--write`, those of that document
+    /// All of the others, one after the other; with `--write`, those of these documents
     All {
         /// As little as possible of these benchmarks, or of all: shows only that they work
         #[arg(long, num_args = 0.., value_name = "BENCHMARK", value_parser = ALL.map(|(name, _)| name))]
@@ -36,7 +37,7 @@ enum What {
     /// Acquire and release of free locks by many tasks
     Throughput(throughput::Effort),
     /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside
-    /// rslock and etcd
+    /// rslock, etcd and redissun
     Production(production::Effort),
     /// The round trips of each call and each subcommand, on few and on many locks
     RoundTrips(round_trips::Effort),
@@ -81,7 +82,7 @@ enum What {
 
 /// The benchmarks in running order, each with the minimal options for a smoke test.
 const ALL: [(&str, &str); 15] = [
-    ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
+    ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2 --crowd 3"),
     ("round-trips", "--runs 1 --round-trip 10ms --locks 20 --keys 100"),
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
@@ -111,6 +112,11 @@ pub fn main() -> Result<()> {
         What::InstructionsClient(load) => return load.run(),
         _ => {}
     }
+
+    // The pipes and the proxied connections of many clients exceed the usual limit of 1,024 files.
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+
     let name = std::env::args().find(|word| ALL.iter().any(|(name, _)| name == word)).unwrap_or_default();
     let is_suite = matches!(what, What::All { .. });
     let mut chosen: Vec<_> = match what {
@@ -122,16 +128,19 @@ pub fn main() -> Result<()> {
             .collect(),
         one => vec![(name.as_str(), one)],
     };
-    let required = if is_suite { &[][..] } else { &[name.as_str()] };
-    let document = write.map(|path| Document::open(&path, required)).transpose()?;
-    chosen.retain(|(name, _)| document.as_ref().is_none_or(|document| document.has_chapter(name)));
+    let documents = write.iter().map(|path| Document::open(path)).collect::<Result<Vec<_>>>()?;
+    chosen.retain(|(name, _)| documents.is_empty() || documents.iter().any(|one| one.has_chapter(name)));
+    if chosen.is_empty() {
+        return Err("no document has the marks of such a chapter".into());
+    }
+
     let mut software = None;
     let count = chosen.len();
     for (index, (name, what)) in chosen.iter().enumerate() {
         if count > 1 {
             eprintln!("{} of {count}: {name}", index + 1);
         }
-        let section = run(what)?;
+        let mut section = run(what)?;
         if section.title.is_empty() {
             // A child process has already reported to its parent.
             return Ok(());
@@ -140,17 +149,24 @@ pub fn main() -> Result<()> {
             println!("{}\n", software.insert(machine::software()?));
         }
 
-        // Chapters can be rewritten separately, so each names its own version and hardware.
-        let section = section.text(machine::stamp());
-        println!("{section}");
-        if let Some(document) = &document {
-            document.write(name, &section)?;
+        let appendix = section.appendix.take();
+        publish(name, section, &documents)?;
+        if let Some(appendix) = appendix {
+            publish(&appendix_of(name), *appendix, &documents)?;
         }
     }
-    match (document, software) {
-        (Some(document), Some(software)) if is_suite => document.write_machine(&software),
+    match software {
+        Some(software) if is_suite => documents.iter().try_for_each(|one| one.write_machine(&software)),
         _ => Ok(()),
     }
+}
+
+/// Prints a chapter, and writes it into the documents that have its marks.
+fn publish(name: &str, section: Section, documents: &[Document]) -> Result<()> {
+    // Chapters can be rewritten separately, so each names its own version and hardware.
+    let section = section.text(machine::stamp());
+    println!("{section}");
+    documents.iter().filter(|one| one.has_chapter(name)).try_for_each(|one| one.write(name, &section))
 }
 
 fn parse(name: &str, arguments: &str) -> What {

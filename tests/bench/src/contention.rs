@@ -13,6 +13,7 @@ use clap::ValueEnum as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
+use redlock_testkit::exclusion::{self, Hold};
 
 use super::Result;
 use super::lines::JsonProcess;
@@ -44,7 +45,7 @@ pub struct Effort {
     /// Numbers of processes that always want the lock
     #[arg(long, value_delimiter = ',', default_value = "8,50", value_parser = clap::value_parser!(u16).range(2..))]
     pub always: Vec<u16>,
-    /// Processes in the largest queue; the benchmark needs two file descriptors for each
+    /// Processes in the largest queue
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u16).range(2..))]
     pub flood: u16,
     /// The time between the arrivals in that queue
@@ -190,12 +191,20 @@ impl<'a> Stage<'a> {
         in_blocks("always", self.effort.blocks, &mut crowds, |index, crowd, random| {
             let name = format!("always-{:x}", random.random::<u64>());
             let hold_micros = u64::try_from(HOLD.as_micros())?;
+            let order = |lasts_millis| Order::Always {
+                name: name.clone(),
+                tasks: 1,
+                lasts_millis,
+                hold_micros,
+                pause: Duration::ZERO,
+            };
             // The connections for notifications may have closed since the last block.
-            crowd.all(&Order::Always { name: name.clone(), lasts_millis: 1, hold_micros })?;
+            crowd.all(&order(1))?;
             let before = Served::by_all(&self.fleet)?;
             let started = Instant::now();
-            let accounts = crowd.all(&Order::Always { name, lasts_millis, hold_micros })?;
+            let accounts = crowd.all(&order(lasts_millis))?;
             let seconds = started.elapsed().as_secs_f64();
+            check_exclusion(&name, &accounts)?;
             let waits: Vec<f64> =
                 accounts.iter().flat_map(|account| &account.waits_micros).map(|wait| *wait as f64).collect();
             let turn = Served::by_all(&self.fleet)?.since(before, (waits.len() * NODES) as f64);
@@ -242,6 +251,13 @@ impl<'a> Stage<'a> {
         }
         Ok(())
     }
+}
+
+/// Fails if two of these clients' holds of the lock `name` overlapped.
+pub(super) fn check_exclusion(name: &str, accounts: &[Account]) -> Result<()> {
+    let times = accounts.iter().flat_map(|account| account.holds.clone());
+    let holds: Vec<_> = times.map(|time| Hold { name: name.to_owned(), time, token: None }).collect();
+    Ok(exclusion::check(&holds)?)
 }
 
 /// Calls `measure` for every contender in every block, in an order drawn anew for each.
@@ -298,11 +314,11 @@ impl Crowd {
         self.accounts()
     }
 
-    fn send_all(&mut self, order: &Order) -> Result<()> {
+    pub(super) fn send_all(&mut self, order: &Order) -> Result<()> {
         self.0.iter_mut().try_for_each(|member| member.tell(order))
     }
 
-    fn accounts(&mut self) -> Result<Vec<Account>> {
+    pub(super) fn accounts(&mut self) -> Result<Vec<Account>> {
         self.0.iter_mut().map(JsonProcess::reply).collect()
     }
 

@@ -8,6 +8,8 @@ use redlock_testkit::marked::Marks;
 use super::Result;
 use super::section::Section;
 
+const APPENDIX: &str = ", appendix";
+
 /// A document with marks around its generated parts: a chapter for each benchmark, and the machine.
 /// Other text is kept.
 pub struct Document {
@@ -15,25 +17,22 @@ pub struct Document {
 }
 
 impl Document {
-    /// Opens the document, and checks its marks for these benchmarks, so that a missing one fails
-    /// before they run.
-    pub fn open(path: &Path, benchmarks: &[&str]) -> Result<Self> {
+    /// Opens the document, and checks that it has marks, so that a wrong path fails before any
+    /// benchmark runs.
+    pub fn open(path: &Path) -> Result<Self> {
         let document = Self { path: path.to_owned() };
-        let text = document.read()?;
-        for name in benchmarks.iter().chain([&"machine"]) {
-            marks(name).part(&text).map_err(|error| document.named(error))?;
-        }
+        marks("machine").part(&document.read()?).map_err(|error| document.named(error))?;
         Ok(document)
     }
 
-    /// Whether the document has the marks of a benchmark.
-    pub fn has_chapter(&self, benchmark: &str) -> bool {
-        self.read().is_ok_and(|text| marks(benchmark).part(&text).is_ok())
+    /// Whether the document has the marks of a chapter.
+    pub fn has_chapter(&self, name: &str) -> bool {
+        self.read().is_ok_and(|text| marks(name).part(&text).is_ok())
     }
 
-    /// Replaces a benchmark's chapter with its results.
-    pub fn write(&self, benchmark: &str, section: &Section) -> Result<()> {
-        let text = marks(benchmark).replace(&self.read()?, &section.to_string());
+    /// Replaces a chapter with new results.
+    pub fn write(&self, name: &str, section: &Section) -> Result<()> {
+        let text = marks(name).replace(&self.read()?, &section.to_string());
         let text = text.map_err(|error| self.named(error))?;
         Ok(fs::write(&self.path, text)?)
     }
@@ -52,10 +51,13 @@ impl Document {
     }
 }
 
-/// The marks around the chapter of a benchmark.
-pub fn marks(name: &str) -> Marks {
-    match name {
-        "machine" => Marks::new(name, "bench all --write"),
-        _ => Marks::new(name, &format!("bench {name} --write")),
-    }
+/// The name of the chapter for a benchmark's appendix.
+pub fn appendix_of(benchmark: &str) -> String {
+    format!("{benchmark}{APPENDIX}")
+}
+
+/// The marks around a chapter.
+fn marks(name: &str) -> Marks {
+    let benchmark = if name == "machine" { "all" } else { name.trim_end_matches(APPENDIX) };
+    Marks::new(name, &format!("bench {benchmark} --write"))
 }

@@ -1,8 +1,8 @@
-//! Three Redis servers that sync every write, each behind a proxy with its own distance.
+//! Redis servers that sync every write, each behind a proxy with its own distance.
 
 use std::time::Duration;
 
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{RedisFleet, RedisOptions, RedisServer};
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::network::{Network, Protocol};
 
@@ -22,9 +22,15 @@ pub(super) struct SyncedFleet {
 impl SyncedFleet {
     /// Starts and initialises servers with these round trips, in milliseconds.
     pub(super) fn start(round_trips: [u64; NODES]) -> Result<Self> {
-        let options = RedisServer::options().persistent().arg("--aof-load-truncated", "no");
-        let servers = RedisFleet::start_with(NODES, &options)?;
-        let network = delayed(&servers.iter().map(RedisServer::address).collect::<Vec<_>>(), &round_trips)?;
+        Self::start_with(RedisServer::options(), &round_trips)
+    }
+
+    /// Like [`Self::start`], for any program and any number of servers. All clients use the default
+    /// user, who has every permission, including the optional `+msetex`.
+    pub(super) fn start_with(options: RedisOptions, round_trips: &[u64]) -> Result<Self> {
+        let options = options.persistent().arg("--aof-load-truncated", "no");
+        let servers = RedisFleet::start_with(round_trips.len(), &options)?;
+        let network = delayed(&servers.iter().map(RedisServer::address).collect::<Vec<_>>(), round_trips)?;
         let proxies = servers.iter().zip(network.reached_at(0));
         let urls =
             proxies.map(|(server, proxy)| server.admin_url().replace(&server.address(), &proxy)).collect();

@@ -18,13 +18,17 @@ pub fn stamp() -> String {
 pub fn software() -> Result<String> {
     let lines = [
         format!(
-            "- Linux {}, {}, {}, {}",
+            "- Linux {}, {} unless stated, {}, {}",
             one_line("/proc/sys/kernel/osrelease"),
             version("redis-server", "v=")?,
             version("memcached", "")?,
             version("etcd", "")?
         ),
-        format!("- {}, {}", version("rustc", "")?, crates(&["fred", "tokio", "futures", "rslock", "redis"])?),
+        format!(
+            "- {}, {}",
+            version("rustc", "")?,
+            crates(&["fred", "tokio", "futures", "rslock", "redis", "redissun"])?
+        ),
     ];
     Ok(lines.join("\n"))
 }

@@ -11,6 +11,8 @@ pub struct Section {
     /// What was measured and how, and what it shows; Markdown, a paragraph each.
     pub text: Vec<String>,
     pub tables: Vec<Table>,
+    /// Further results of the same run, for a chapter on another page.
+    pub appendix: Option<Box<Section>>,
 }
 
 impl Section {
@@ -29,6 +31,12 @@ impl Section {
     #[must_use]
     pub fn table(mut self, table: Table) -> Self {
         self.tables.push(table);
+        self
+    }
+
+    #[must_use]
+    pub fn appendix(mut self, appendix: Self) -> Self {
+        self.appendix = Some(Box::new(appendix));
         self
     }
 }

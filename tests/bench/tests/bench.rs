@@ -50,6 +50,20 @@ fn workloads_run_on_real_servers() {
     assert!(table.contains("three real servers") && table.contains("| 40 ms, memcached, lock "), "{table}");
 }
 
+mod production_writes_in_bulk {
+    use redlock_testkit::redis_kind::RedisKind;
+
+    #[test]
+    #[ignore = "second tier: needs Redis 8.8"]
+    fn on_redis_8_8() {
+        let server = RedisKind::Redis8_8.pinned_program().unwrap();
+        let row = ["--only", "2 ms, 1000 tasks", "--blocks", "1", "--for", "100ms"];
+        let text =
+            super::bench(&[&["production", "--server", server.to_str().unwrap()], &row[..]].concat()).stdout;
+        assert!(text.contains("run Redis 8.8.") && text.contains("writes batches with `MSETEX`"), "{text}");
+    }
+}
+
 #[test]
 #[ignore = "second tier: needs real time"]
 fn production_compares_with_another_build() {

@@ -8,6 +8,7 @@ pub mod child;
 mod clock_shim;
 pub mod config_keys;
 pub mod environment;
+pub mod exclusion;
 pub mod hostile;
 mod isolation;
 pub mod load;

@@ -3,7 +3,6 @@
 //! Each message is a line of JSON. The process connects before it reports ready, so its start is
 //! not measured.
 
-use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,11 +51,27 @@ pub enum Strategy {
     /// etcd's own lock API, with one lease for all locks.
     #[cfg(feature = "etcd")]
     Etcd,
+    /// redissun's lock with fencing tokens, on one server.
+    #[cfg(feature = "redissun")]
+    RedissunFenced,
+    /// redissun's lock with a wait queue, on one server.
+    #[cfg(feature = "redissun")]
+    RedissunFair,
 }
 
 impl Strategy {
     fn trusts_aof(self) -> bool {
         matches!(self, Self::Synced | Self::Unfenced | Self::TryAcquire)
+    }
+
+    /// On etcd each task needs its own client, because users of one lease do not exclude each
+    /// other.
+    fn shares_client(self) -> bool {
+        match self {
+            #[cfg(feature = "etcd")]
+            Self::Etcd => false,
+            _ => true,
+        }
     }
 }
 
@@ -81,13 +96,17 @@ pub(crate) enum Order {
         tasks: u32,
         counter: std::path::PathBuf,
     },
+    /// So many tasks take one lock again and again, each with this pause between its calls.
     Always {
         name: String,
+        tasks: u32,
         lasts_millis: u64,
         hold_micros: u64,
+        pause: Duration,
     },
     /// So many tasks always want one lock. Reports the time from each release to the next holder.
     InTurn {
+        name: String,
         tasks: u32,
         lasts_millis: u64,
         hold: Duration,
@@ -113,7 +132,7 @@ pub(crate) enum Order {
 pub(crate) struct Account {
     /// From the order until a task held the lock.
     pub(crate) waits_micros: Vec<u64>,
-    /// The start and the end of each hold of [`Order::Always`], on the clock of `at`.
+    /// The start and the end of each hold of a contended lock, on the clock of `at`.
     pub(crate) holds: Vec<Range<u64>>,
     /// The rounds of each acquisition that needed any.
     pub(super) rounds: Vec<u64>,
@@ -146,8 +165,8 @@ pub fn run(options: &Options) -> Result<()> {
 
 async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, rounds: Rounds) -> Result<()> {
     let client = Arc::new(Client::connect(options).await?);
-    if options.strategy == Strategy::Rslock {
-        // It connects with its first lock.
+    if !matches!(*client, Client::Ours(_) | Client::TryAcquire(_)) {
+        // A peer may only connect, or load its scripts, with its first lock.
         client.acquire(&std::process::id().to_string()).await?.0.release().await?;
     }
     say(&())?;
@@ -170,25 +189,14 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
                     account.rounds.extend(took);
                 }
             }
-            Order::Always { name, lasts_millis, hold_micros } => {
-                let until = Instant::now().saturating_add(Duration::from_millis(lasts_millis));
-                while Instant::now() < until {
-                    let started = Instant::now();
-                    let (held, took) = client.acquire(&name).await?;
-                    account.waits_micros.push(since(started));
-                    account.rounds.extend(took);
-
-                    let acquired_at = Instant::now().as_nanos();
-                    tokio::time::sleep(Duration::from_micros(hold_micros)).await;
-                    account.holds.push(acquired_at..Instant::now().as_nanos());
-                    held.release().await?;
-                }
-                account.at = Instant::now().as_nanos();
+            Order::Always { name, tasks, lasts_millis, hold_micros, pause } => {
+                let turns = Turns { name, lasts_millis, hold: Duration::from_micros(hold_micros), pause };
+                account = turns.take(client.for_tasks(tasks, options).await?).await?;
             }
-            Order::InTurn { tasks, lasts_millis, hold } => {
-                let clients = try_join_all((0..tasks).map(|_| client.for_task(options))).await?;
-                account.waits_micros =
-                    take_turns(&clients, Duration::from_millis(lasts_millis), hold).await?;
+            Order::InTurn { name, tasks, lasts_millis, hold } => {
+                let turns = Turns { name, lasts_millis, hold, pause: Duration::ZERO };
+                account = turns.take(client.for_tasks(tasks, options).await?).await?;
+                account.waits_micros = gaps_micros(&mut account.holds);
             }
             Order::Free { tasks, lasts_millis } => {
                 account.waits_micros =
@@ -221,21 +229,56 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
     Ok(())
 }
 
-/// Returns the microseconds from each release to the next holder.
-async fn take_turns(clients: &[Arc<Client>], lasts: Duration, hold: Duration) -> Result<Vec<u64>> {
-    let (until, released_at) = (Instant::now().saturating_add(lasts), Cell::new(None));
-    let task = async |client: &Arc<Client>| -> Result<Vec<u64>> {
-        let mut gaps = Vec::new();
-        while Instant::now() < until {
-            let (held, _) = client.acquire("in turn").await?;
-            gaps.extend(released_at.get().map(since));
-            tokio::time::sleep(hold).await;
-            released_at.set(Some(Instant::now()));
-            held.release().await?;
+/// How tasks take one lock again and again.
+#[derive(Clone)]
+struct Turns {
+    name: String,
+    lasts_millis: u64,
+    hold: Duration,
+    pause: Duration,
+}
+
+impl Turns {
+    /// Runs a task for each client.
+    async fn take(self, clients: Vec<Arc<Client>>) -> Result<Account> {
+        let until = Instant::now().saturating_add(Duration::from_millis(self.lasts_millis));
+
+        // redissun's locks are re-entrant, so futures within one task would not exclude each other.
+        let tasks = clients.into_iter().map(|client| tokio::spawn(self.clone().take_until(client, until)));
+        let mut all = Account::default();
+        for account in try_join_all(tasks).await? {
+            let account = account?;
+            all.waits_micros.extend(account.waits_micros);
+            all.holds.extend(account.holds);
         }
-        Ok(gaps)
-    };
-    Ok(try_join_all(clients.iter().map(task)).await?.concat())
+        Ok(all)
+    }
+
+    async fn take_until(self, client: Arc<Client>, until: Instant) -> Result<Account> {
+        let mut account = Account::default();
+        while Instant::now() < until {
+            let started = Instant::now();
+            let (held, _) = client.acquire(&self.name).await?;
+            account.waits_micros.push(since(started));
+
+            let acquired_at = Instant::now().as_nanos();
+            tokio::time::sleep(self.hold).await;
+            account.holds.push(acquired_at..Instant::now().as_nanos());
+            held.release().await?;
+
+            // Even a sleep of zero waits for the timer's next tick.
+            if !self.pause.is_zero() {
+                tokio::time::sleep(self.pause).await;
+            }
+        }
+        Ok(account)
+    }
+}
+
+/// The microseconds from the end of each hold to the start of the next.
+fn gaps_micros(holds: &mut [Range<u64>]) -> Vec<u64> {
+    holds.sort_by_key(|hold| hold.start);
+    holds.array_windows().map(|[first, second]| second.start.saturating_sub(first.end) / 1_000).collect()
 }
 
 /// Returns the microseconds of each acquire.
@@ -267,6 +310,10 @@ enum Client {
     Rslock(LockManager),
     #[cfg(feature = "etcd")]
     Etcd(Box<etcd_client::LockClient>, etcd_client::LockOptions),
+    #[cfg(feature = "redissun")]
+    RedissunFenced(redissun::Client),
+    #[cfg(feature = "redissun")]
+    RedissunFair(redissun::Client),
 }
 
 enum Held {
@@ -274,6 +321,8 @@ enum Held {
     Rslock(rslock::Lock),
     #[cfg(feature = "etcd")]
     Etcd(Box<etcd_client::LockClient>, etcd_client::LockResponse),
+    #[cfg(feature = "redissun")]
+    Redissun(redissun::LockGuard),
 }
 
 impl Client {
@@ -295,6 +344,13 @@ impl Client {
                 etcd_client::LockOptions::new().with_lease(lease),
             ));
         }
+        #[cfg(feature = "redissun")]
+        if matches!(strategy, Strategy::RedissunFenced | Strategy::RedissunFair) {
+            let [url] = &options.urls[..] else { return Err("redissun needs exactly one server".into()) };
+            let client = redissun::Client::builder().url(url).lock_lease(TTL).build().await?;
+            let is_fair = strategy == Strategy::RedissunFair;
+            return Ok(if is_fair { Self::RedissunFair(client) } else { Self::RedissunFenced(client) });
+        }
         let has_queue = !matches!(strategy, Strategy::NoQueue | Strategy::Polling);
         let mut builder = Locks::builder()
             .ttl(TTL)
@@ -314,11 +370,13 @@ impl Client {
         Ok(if strategy == Strategy::TryAcquire { Self::TryAcquire(locks) } else { Self::Ours(locks) })
     }
 
-    /// Tasks share a client. On etcd each needs its own, because users of one lease do not exclude
-    /// each other.
-    async fn for_task(self: &Arc<Self>, options: &Options) -> Result<Arc<Self>> {
-        let is_shared = matches!(**self, Self::Ours(_) | Self::TryAcquire(_) | Self::Rslock(_));
-        Ok(if is_shared { Arc::clone(self) } else { Arc::new(Self::connect(options).await?) })
+    /// Returns a client for each task.
+    async fn for_tasks(self: &Arc<Self>, tasks: u32, options: &Options) -> Result<Vec<Arc<Self>>> {
+        let for_task = async |task| -> Result<_> {
+            let is_shared = task == 0 || options.strategy.shares_client();
+            Ok(if is_shared { Arc::clone(self) } else { Arc::new(Self::connect(options).await?) })
+        };
+        try_join_all((0..tasks).map(for_task)).await
     }
 
     /// Also returns the number of rounds, unless the library's telemetry reports it.
@@ -331,6 +389,12 @@ impl Client {
                 let lock = client.lock(name, Some(options.clone())).await?;
                 Ok((Held::Etcd(client, lock), None))
             }
+            #[cfg(feature = "redissun")]
+            Self::RedissunFenced(client) => {
+                Ok((Held::Redissun(client.fenced_lock(name).lock().await?), None))
+            }
+            #[cfg(feature = "redissun")]
+            Self::RedissunFair(client) => Ok((Held::Redissun(client.fair_lock(name).lock().await?), None)),
             Self::TryAcquire(locks) => poll(|| try_ours(locks, name)).await,
             Self::Rslock(manager) => poll(|| try_rslock(manager, name)).await,
         }
@@ -374,6 +438,8 @@ impl Held {
             Self::Ours(guard) => Ok(guard.release().await?),
             #[cfg(feature = "etcd")]
             Self::Etcd(mut client, lock) => Ok(client.unlock(lock.key()).await.map(drop)?),
+            #[cfg(feature = "redissun")]
+            Self::Redissun(guard) => Ok(guard.unlock().await?),
             Self::Rslock(lock) => {
                 lock.release().await;
                 Ok(())
