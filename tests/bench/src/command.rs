@@ -6,11 +6,10 @@ use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::document::{Document, appendix_of};
-use crate::harness::Effort;
 use crate::section::Section;
 use crate::{
-    Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, one_key, overload,
-    production, renewal, round_trips, stores, throughput, workloads,
+    Result, contention, cost, failover, instructions, machine, maintenance, overload, production, renewal,
+    round_trips, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -32,17 +31,13 @@ enum What {
         #[arg(long, num_args = 0.., value_name = "BENCHMARK", value_parser = ALL.map(|(name, _)| name))]
         quick: Option<Vec<String>>,
     },
-    /// Acquire and release of free locks, one task
-    Latency(Effort),
-    /// Acquire and release of free locks by many tasks
+    /// Acquire and release of free locks by one task and by many
     Throughput(throughput::Effort),
     /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside
     /// rslock, etcd and redissun
     Production(production::Effort),
     /// The round trips of each call and each subcommand, on few and on many locks
     RoundTrips(round_trips::Effort),
-    /// Many tasks of one process that want one lock, for each limit of handoffs
-    OneKey(one_key::Effort),
     /// More calls than can be served, beside a leader and a quiet lock
     Overload(overload::Effort),
     /// The other process with a leader and a quiet lock
@@ -56,14 +51,10 @@ enum What {
     /// One of those processes
     #[command(hide = true)]
     ContentionClient(contention::client::Options),
-    /// Locks, semaphores and retries under contention, beside an ideal server
-    Workloads(workloads::Effort),
     /// Acquire and release of free locks on every store
     Stores(stores::StoresEffort),
     /// What it costs to hold many locks
     Renewal(renewal::Effort),
-    /// Acquiring while nodes hang or are dead
-    Hung(hung::Effort),
     /// From one leader to the next: resigned, killed, cut off
     Failover(failover::Effort),
     /// One of the candidates
@@ -81,19 +72,15 @@ enum What {
 }
 
 /// The benchmarks in running order, each with the minimal options for a smoke test.
-const ALL: [(&str, &str); 15] = [
+const ALL: [(&str, &str); 11] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2 --crowd 3"),
     ("round-trips", "--runs 1 --round-trip 10ms --locks 20 --keys 100"),
-    ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
     (
         "contention",
         "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
     ),
-    ("workloads", "--round-trips 20"),
-    ("one-key", "--blocks 5 --tasks 5 --handoffs 4,0"),
     ("overload", "--for 20ms --wait 200ms --burst 130 --loads pairs,one-name"),
-    ("hung", "--blocks 5 --cycles 10"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
     ("maintenance", "--runs 1 --rate 5 --ttl 1s --down 100ms"),
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
@@ -181,16 +168,12 @@ fn run(what: &What) -> Result<Section> {
         | What::OverloadBystander(_)
         | What::OverloadReaders(_)
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
-        What::Latency(effort) => latency::run(effort),
         What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
         What::RoundTrips(effort) => round_trips::run(effort),
         What::Contention(effort) => contention::run(effort),
-        What::Workloads(effort) => workloads::run(effort),
-        What::OneKey(effort) => one_key::run(effort),
         What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),
-        What::Hung(effort) => hung::run(effort),
         What::Failover(effort) => failover::run(effort),
         What::Maintenance(effort) => maintenance::run(effort),
         What::Cost(effort) => cost::run(effort),

@@ -27,9 +27,6 @@ pub type Connecting = BoxFuture<'static, Result<Arc<dyn Contender>>>;
 pub const OURS: &str = "redlock, current-thread";
 /// The same from a runtime with two threads.
 pub const OURS_MULTI: &str = "redlock, multi-thread";
-pub const UNFENCED: &str = "redlock unfenced, current-thread";
-/// The library as the only reader of a shared lock.
-pub const SHARED: &str = "redlock shared, current-thread";
 /// The bare client: SET NX PX, compare and delete.
 pub const FRED: &str = "fred, current-thread";
 pub const RSLOCK: &str = "rslock, current-thread";
@@ -40,15 +37,13 @@ pub const RSLOCK_MULTI: &str = "rslock, multi-thread";
 /// libraries may fail.
 pub fn entry(name: &'static str) -> Entry {
     let ours = if name == RSLOCK_MULTI { OURS_MULTI } else { OURS };
-    if name.starts_with("redlock, ") { start(name) } else { start(name).beside(ours) }
+    if matches!(name, OURS | OURS_MULTI) { start(name) } else { start(name).beside(ours) }
 }
 
 fn start(name: &'static str) -> Entry {
     let new = |caller, connect| Entry::new(name, caller, connect);
     match name {
         OURS_MULTI => new(Caller::MultiThread, ours),
-        UNFENCED => new(Caller::CurrentThread, unfenced),
-        SHARED => new(Caller::CurrentThread, shared),
         FRED => new(Caller::CurrentThread, bare_fred::plain),
         RSLOCK => new(Caller::CurrentThread, rslock).may_fail(),
         RSLOCK_MULTI => new(Caller::MultiThread, rslock).may_fail(),
@@ -57,28 +52,9 @@ fn start(name: &'static str) -> Entry {
 }
 
 /// The library with the common TTL. It always does its I/O on its own thread.
-pub fn ours(urls: Vec<String>) -> Connecting {
-    connect_ours(urls, true)
-}
-
-fn unfenced(urls: Vec<String>) -> Connecting {
-    connect_ours(urls, false)
-}
-
-fn shared(urls: Vec<String>) -> Connecting {
-    async move {
-        let locks = Locks::builder().nodes(urls).ttl(TTL).init().await?;
-        Ok(Arc::new(Reader(locks)) as Arc<dyn Contender>)
-    }
-    .boxed()
-}
-
-fn connect_ours(urls: Vec<String>, fencing: bool) -> Connecting {
-    async move {
-        let builder = Locks::builder().nodes(urls).ttl(TTL).fencing(fencing);
-        Ok(Arc::new(builder.init().await?) as Arc<dyn Contender>)
-    }
-    .boxed()
+fn ours(urls: Vec<String>) -> Connecting {
+    async move { Ok(Arc::new(Locks::builder().nodes(urls).ttl(TTL).init().await?) as Arc<dyn Contender>) }
+        .boxed()
 }
 
 /// It connects with its first lock, and does its I/O on the caller's runtime.

@@ -31,7 +31,6 @@ pub struct Outcome {
 pub enum Metric {
     AcquireMedian,
     ReleaseMedian,
-    CycleMedian,
     CycleP99,
     /// Cycles a second, of all tasks together.
     Rate,
@@ -44,10 +43,9 @@ type Reading = (Metric, &'static str, fn(&Block) -> f64);
 
 impl Metric {
     /// In their order.
-    const ALL: [Reading; 6] = [
+    const ALL: [Reading; 5] = [
         (Self::AcquireMedian, "acquire, us", |block| micros(&block.acquire, 0.5)),
         (Self::ReleaseMedian, "release, us", |block| micros(&block.release, 0.5)),
-        (Self::CycleMedian, "cycle, us", |block| micros(&block.cycle, 0.5)),
         (Self::CycleP99, "cycle p99, us", |block| micros(&block.cycle, 0.99)),
         (Self::Rate, "cycles/s", |block| block.cycles as f64 / block.wall.as_secs_f64()),
         (Self::Cpu, "CPU, us", |block| block.cpu.as_secs_f64() * 1e6 / block.cycles as f64),
@@ -127,12 +125,6 @@ impl Measured {
     /// The ratio of each contender's `beside` to that contender.
     pub fn ratios(&self, heading: &str, metric: Metric) -> Column {
         self.column(heading, |outcome| Some(self.ratio(outcome.beside?, outcome.name, metric)))
-    }
-
-    /// Every metric, and how the times compare.
-    pub fn in_full(&self) -> Table {
-        let medians = Metric::ALL.map(|(metric, ..)| self.medians(metric));
-        table(medians.into_iter().chain([self.ratios("redlock's time / this", Metric::CycleMedian)]))
     }
 
     fn column(&self, heading: &str, cell: impl Fn(&Outcome) -> Option<String>) -> Column {

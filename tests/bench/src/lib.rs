@@ -15,14 +15,11 @@ pub mod document;
 pub mod failover;
 pub mod figures;
 pub mod harness;
-pub mod hung;
 pub mod instructions;
-pub mod latency;
 mod layout;
 mod lines;
 pub mod machine;
 pub mod maintenance;
-pub mod one_key;
 pub mod overload;
 pub mod place;
 pub mod production;
@@ -35,7 +32,6 @@ pub mod stores;
 pub mod table;
 pub mod throughput;
 pub mod usage;
-pub mod workloads;
 
 use std::error::Error;
 

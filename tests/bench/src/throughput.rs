@@ -1,4 +1,4 @@
-//! Many tasks, each on names of its own, on five nodes.
+//! Free locks on five nodes, for one task and for many.
 
 use redlock::testing::servers::RedisFleet;
 
@@ -14,7 +14,7 @@ pub struct Effort {
     #[command(flatten)]
     blocks: harness::Effort,
     /// Numbers of concurrent tasks
-    #[arg(long, value_delimiter = ',', default_value = "4,16,64,256", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_delimiter = ',', default_value = "1,4,16,64,256", value_parser = clap::value_parser!(u16).range(1..))]
     tasks: Vec<u16>,
 }
 
@@ -23,7 +23,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let urls = fleet.admin_urls();
     let entries = [OURS, OURS_MULTI, FRED, RSLOCK, RSLOCK_MULTI].map(entry).into();
     let all = harness::measure("throughput", entries, &urls, &effort.tasks, &effort.blocks)?;
-    let mut section = Section::new("Many tasks, each its own lock, five nodes").text(format!(
+    let mut section = Section::new("Free locks, five nodes").text(format!(
         "Each task acquires and releases locks that nobody else wants. Where the rate stops rising, client and servers \
          have used up the machine. {}",
         extent(&all)

@@ -26,28 +26,17 @@ macro_rules! benchmarks {
 }
 
 benchmarks! {
-    latency,
     throughput,
     production,
     round_trips,
-    one_key,
     overload,
     contention,
-    workloads,
     stores,
     renewal,
-    hung,
     failover,
     maintenance,
     cost,
     instructions,
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn workloads_run_on_real_servers() {
-    let table = bench(&["workloads", "--real", "300ms"]).stdout;
-    assert!(table.contains("three real servers") && table.contains("| 40 ms, memcached, lock "), "{table}");
 }
 
 mod production_writes_in_bulk {

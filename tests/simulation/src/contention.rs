@@ -5,13 +5,11 @@ mod label;
 mod lag;
 mod measure;
 mod memcached;
-mod simulated;
+mod testbed;
 mod unwatchable;
 pub mod workloads;
 
 use std::time::Duration;
-
-pub use measure::Testbed;
 
 /// Groups of callers that compete on three nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +81,7 @@ pub struct Figures {
     pub failed: u32,
     /// Includes the calls that have failed, and those that still wait at the end.
     pub longest_wait: Duration,
-    /// The requests to one node, and its notifications. Only a run on virtual time counts them.
+    /// The requests to one node, and its notifications.
     pub messages: u32,
 }
 

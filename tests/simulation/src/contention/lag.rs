@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::{FutureExt, StreamExt};
 
-use super::Testbed;
+use super::testbed::Testbed;
 
 struct Wakeups(UnboundedSender<()>);
 
@@ -20,7 +20,7 @@ impl Wake for Wakeups {
 }
 
 /// Polls `task` only `lag` after each wake-up.
-pub(super) async fn with_lag<T>(testbed: &impl Testbed, lag: Duration, task: impl Future<Output = T>) -> T {
+pub(super) async fn with_lag<T>(testbed: &Testbed<'_>, lag: Duration, task: impl Future<Output = T>) -> T {
     if lag.is_zero() {
         return task.await;
     }

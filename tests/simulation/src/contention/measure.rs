@@ -1,45 +1,28 @@
-//! Makes the calls of a workload, on virtual or on real time.
+//! Makes the calls of a workload.
 
 use std::cell::RefCell;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::TryStreamExt;
+use futures::StreamExt;
 use futures::future::{Either, join_all, select};
 use futures::stream::FuturesUnordered;
 use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{AcquireError, BuildError, Lock, LockGuard, Locks, LocksBuilder};
+use redlock::{AcquireError, Lock, LockGuard, Locks, LocksBuilder};
 
 use super::lag::with_lag;
+use super::testbed::Testbed;
 use super::{Figures, Group, Kind, Store, Wait, Workload, part_of};
 
 const NAME: &str = "name-0";
 
-/// The clock and the nodes of a run.
-pub trait Testbed {
-    /// The time since any fixed moment.
-    fn elapsed(&self) -> Duration;
-
-    fn pause(&self, duration: Duration) -> impl Future<Output = ()>;
-
-    /// Adds the nodes, and builds a client for the group with this index.
-    fn connect(&self, group: usize, builder: LocksBuilder)
-    -> impl Future<Output = Result<Locks, BuildError>>;
-}
-
 impl Workload {
-    /// Runs the tasks of all clients, and returns the figures of each group. Fails if a client
-    /// cannot connect.
-    pub async fn run(
-        &self,
-        testbed: &impl Testbed,
-        duration: Duration,
-        seed: u64,
-    ) -> Result<Vec<Figures>, BuildError> {
+    /// Runs the tasks of all clients, and returns the figures of each group.
+    pub(super) async fn run(&self, testbed: &Testbed<'_>, duration: Duration, seed: u64) -> Vec<Figures> {
         let mut clients = Vec::new();
         for (index, group) in self.groups.iter().enumerate() {
             for _ in 0..group.clients {
-                clients.push((index, testbed.connect(index, self.builder(group)).await?));
+                clients.push((index, testbed.connect(index, self.builder(group)).await));
             }
         }
 
@@ -64,8 +47,8 @@ impl Workload {
             }
         }
 
-        tasks.try_collect::<()>().await?;
-        Ok(run.figures.iter().map(RefCell::take).collect())
+        tasks.collect::<()>().await;
+        run.figures.iter().map(RefCell::take).collect()
     }
 
     /// The settings of a client, without its nodes.
@@ -85,9 +68,9 @@ impl Workload {
     }
 }
 
-struct Run<'a, T> {
+struct Run<'a> {
     workload: &'a Workload,
-    testbed: &'a T,
+    testbed: &'a Testbed<'a>,
     start: Duration,
     end: Duration,
     figures: Vec<RefCell<Figures>>,
@@ -95,9 +78,9 @@ struct Run<'a, T> {
     poll_dice: VirtualEnv,
 }
 
-impl<T: Testbed> Run<'_, T> {
+impl Run<'_> {
     /// One task of the group with this index.
-    async fn take_turns(&self, index: usize, mut locks: Locks, seed: u64) -> Result<(), BuildError> {
+    async fn take_turns(&self, index: usize, mut locks: Locks, seed: u64) {
         let group = &self.workload.groups[index];
         // Each task has its own dice, so that a change of the library moves no arrival.
         let dice = VirtualEnv::new(seed);
@@ -110,11 +93,10 @@ impl<T: Testbed> Run<'_, T> {
             }
 
             if group.has_new_clients {
-                locks = self.testbed.connect(index, self.workload.builder(group)).await?;
+                locks = self.testbed.connect(index, self.workload.builder(group)).await;
             }
             self.call(&locks, group, &self.figures[index]).await;
         }
-        Ok(())
     }
 
     async fn call(&self, locks: &Locks, group: &Group, figures: &RefCell<Figures>) {
@@ -149,7 +131,6 @@ impl<T: Testbed> Run<'_, T> {
     }
 
     async fn pause_until(&self, moment: Duration) {
-        // A real timer would round a pause of zero up.
         let left = moment.saturating_sub(self.testbed.elapsed());
         if !left.is_zero() {
             self.testbed.pause(left).await;

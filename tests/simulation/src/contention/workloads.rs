@@ -1,4 +1,4 @@
-//! The workloads that the benchmark and the tests share.
+//! The workloads that several tests share.
 
 use std::time::Duration;
 
@@ -12,25 +12,6 @@ pub const LONG_HOLD: Duration = millis(120);
 
 const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
-}
-
-/// The workloads of `tests/bench/load.md`, which also run on real servers.
-pub fn main_rows() -> Vec<Workload> {
-    vec![
-        on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]),
-        on_redis(FAR, [Group::new(Kind::Lock, 12, 1, SHORT_HOLD)]),
-        readers_beside_writers(),
-        permits_for_tasks(),
-        scarce_permits(),
-        permits_for_new_clients(),
-        retries_for_spare_permits(),
-        retries_beside_busy_client(3),
-        waiter_beside_retries(Kind::Lock, 1),
-        overload_on_busy_runtime(),
-        contended_names(8),
-        contended_names(64),
-        on_memcached(12),
-    ]
 }
 
 pub fn on_redis(round_trip: Duration, groups: impl Into<Vec<Group>>) -> Workload {

@@ -1,4 +1,4 @@
-//! Runs a workload on virtual time and memory nodes.
+//! The virtual clock and the memory nodes of a run.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use redlock::backend::memory::MemoryNode;
 use redlock::node::Node;
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{BuildError, Locks, LocksBuilder};
+use redlock::{Locks, LocksBuilder};
 
 use super::memcached::LikeMemcached;
 use super::unwatchable::Unwatchable;
-use super::{Figures, Store, Testbed, Workload};
+use super::{Figures, Store, Workload};
 
 const NODES: usize = 3;
 
@@ -21,9 +21,9 @@ impl Workload {
     pub fn measure(&self, duration: Duration, seed: u64) -> Vec<Figures> {
         let sim = VirtualEnv::new(seed);
         let nodes = (0..NODES).map(|index| MemoryNode::new(format!("node-{index}"), sim.env())).collect();
-        let testbed = Simulated { workload: self, sim: &sim, nodes, first_links: RefCell::default() };
+        let testbed = Testbed { workload: self, sim: &sim, nodes, first_links: RefCell::default() };
 
-        let mut figures = sim.block_on(self.run(&testbed, duration, seed)).expect("the nodes are healthy");
+        let mut figures = sim.block_on(self.run(&testbed, duration, seed));
         for (group, link) in testbed.first_links.take() {
             figures[group].messages += link.log().len() as u32;
         }
@@ -31,7 +31,7 @@ impl Workload {
     }
 }
 
-struct Simulated<'a> {
+pub(super) struct Testbed<'a> {
     workload: &'a Workload,
     sim: &'a VirtualEnv,
     nodes: Vec<Arc<MemoryNode>>,
@@ -39,7 +39,7 @@ struct Simulated<'a> {
     first_links: RefCell<Vec<(usize, Arc<FaultyNode>)>>,
 }
 
-impl Simulated<'_> {
+impl Testbed<'_> {
     fn link(&self, node: &Arc<MemoryNode>) -> Arc<FaultyNode> {
         // With equal delays, all nodes would see the same order, and no vote would split.
         let round_trip = self.workload.round_trip;
@@ -52,18 +52,17 @@ impl Simulated<'_> {
         link.set_for(Op::Notify, Fault::delay(one_way, Duration::ZERO));
         link
     }
-}
 
-impl Testbed for Simulated<'_> {
-    fn elapsed(&self) -> Duration {
+    pub(super) fn elapsed(&self) -> Duration {
         Duration::from_nanos(self.sim.now().as_nanos())
     }
 
-    fn pause(&self, duration: Duration) -> impl Future<Output = ()> {
+    pub(super) fn pause(&self, duration: Duration) -> impl Future<Output = ()> {
         self.sim.sleep(duration)
     }
 
-    async fn connect(&self, group: usize, mut builder: LocksBuilder) -> Result<Locks, BuildError> {
+    /// Adds the nodes, and builds a client for the group with this index.
+    pub(super) async fn connect(&self, group: usize, mut builder: LocksBuilder) -> Locks {
         let links: Vec<_> = self.nodes.iter().map(|node| self.link(node)).collect();
         self.first_links.borrow_mut().push((group, Arc::clone(&links[0])));
 
@@ -75,6 +74,6 @@ impl Testbed for Simulated<'_> {
             };
             builder = builder.node(node);
         }
-        builder.env(self.sim.env()).build().await
+        builder.env(self.sim.env()).build().await.expect("the nodes are healthy")
     }
 }
