@@ -5,8 +5,7 @@ pub mod client;
 mod extremes;
 mod rounds;
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum as _;
@@ -36,7 +35,7 @@ pub struct Effort {
     /// Numbers of processes that want the lock at the same moment
     #[arg(long, value_delimiter = ',', default_value = "5,20,50", value_parser = clap::value_parser!(u16).range(2..))]
     pub processes: Vec<u16>,
-    /// Processes, and tasks of each, that count together
+    /// Processes, and tasks of each, that take one turn each
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(2..))]
     pub crowd: u16,
     /// Duration of each block of continuous contention, in milliseconds
@@ -89,7 +88,6 @@ struct Stage<'a> {
     effort: &'a Effort,
     fleet: RedisFleet,
     urls: Vec<String>,
-    counter: tempfile::NamedTempFile,
 }
 
 impl<'a> Stage<'a> {
@@ -102,7 +100,7 @@ impl<'a> Stage<'a> {
         // Nobody has a lock on new servers.
         let operator = Locks::builder().nodes(urls.clone()).ttl(Duration::from_secs(30));
         drop(futures::executor::block_on(operator.init())?);
-        Ok(Self { effort, fleet, urls, counter: tempfile::NamedTempFile::new()? })
+        Ok(Self { effort, fleet, urls })
     }
 
     fn crowds(&self, strategies: &[(Strategy, &str)], count: usize) -> Result<Vec<Crowd>> {
@@ -139,12 +137,12 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Ten processes of ten tasks, each of which adds 1 to a counter under the lock.
+    /// Ten processes of ten tasks, each of which takes the lock once.
     fn together(&self, table: &mut Table) -> Result<()> {
         let mut crowds = self.crowds(&STRATEGIES, self.effort.crowd.into())?;
         let mut sides = vec![Side::default(); crowds.len()];
-        in_blocks("counter", self.effort.blocks, &mut crowds, |index, crowd, random| {
-            let (millis, accounts) = self.count(crowd, self.effort.crowd.into(), random)?;
+        in_blocks("one turn each", self.effort.blocks, &mut crowds, |index, crowd, random| {
+            let (millis, accounts) = one_turn_each(crowd, self.effort.crowd.into(), random)?;
             let waits: Vec<f64> =
                 accounts.iter().flat_map(|account| &account.waits_micros).map(|wait| *wait as f64).collect();
             let mean = waits.iter().sum::<f64>() / waits.len() as f64;
@@ -154,31 +152,6 @@ impl<'a> Stage<'a> {
         })?;
         let what = format!("{0} processes of {0} tasks, one turn each", self.effort.crowd);
         compare(table, &what, ["all served, ms", "longest wait / mean"], &sides, 1);
-        Ok(())
-    }
-
-    /// Lets all tasks increment the counter. Returns the milliseconds from the order to the last
-    /// report, and the reports.
-    fn count(&self, crowd: &mut Crowd, tasks: u32, random: &mut StdRng) -> Result<(f64, Vec<Account>)> {
-        let counter = self.reset_counter()?;
-        let name = format!("counter-{:x}", random.random::<u64>());
-        let started = Instant::now();
-        let accounts = crowd.all(&Order::Together { name, tasks, counter })?;
-        let millis = started.elapsed().as_secs_f64() * 1e3;
-        self.check_counter(accounts.len() * tasks as usize)?;
-        Ok((millis, accounts))
-    }
-
-    fn reset_counter(&self) -> Result<PathBuf> {
-        fs::write(&self.counter, "0")?;
-        Ok(self.counter.path().to_owned())
-    }
-
-    fn check_counter(&self, wanted: usize) -> Result<()> {
-        let reached: usize = fs::read_to_string(&self.counter)?.trim().parse()?;
-        if reached != wanted {
-            return Err(format!("the counter is at {reached} instead of {wanted}: two held at a time").into());
-        }
         Ok(())
     }
 
@@ -230,7 +203,7 @@ impl<'a> Stage<'a> {
                 self.effort.blocks,
                 &mut crowds,
                 |index, crowd, random| {
-                    let (millis, accounts) = self.count(crowd, 1, random)?;
+                    let (millis, accounts) = one_turn_each(crowd, 1, random)?;
                     let rounds: Vec<f64> = accounts
                         .iter()
                         .flat_map(|account| &account.rounds)
@@ -251,6 +224,17 @@ impl<'a> Stage<'a> {
         }
         Ok(())
     }
+}
+
+/// Lets all tasks take a new lock once. Returns the milliseconds from the order to the last report,
+/// and the reports.
+fn one_turn_each(crowd: &mut Crowd, tasks: u32, random: &mut StdRng) -> Result<(f64, Vec<Account>)> {
+    let name = format!("together-{:x}", random.random::<u64>());
+    let started = Instant::now();
+    let accounts = crowd.all(&Order::Together { name: name.clone(), tasks })?;
+    let millis = started.elapsed().as_secs_f64() * 1e3;
+    check_exclusion(&name, &accounts)?;
+    Ok((millis, accounts))
 }
 
 /// Fails if two of these clients' holds of the lock `name` overlapped.

@@ -3,29 +3,17 @@
 //! The logs arrive through pipes, and their times come from the kernel's clock. So this check
 //! depends on neither the network nor the store.
 
+use std::collections::HashMap;
+
 use anyhow::{Context as _, Result, ensure};
+use redlock_testkit::exclusion::{self, Hold, Violation};
 
-/// A time in which a client's guard claimed to be valid, in nanoseconds.
-struct Hold<'a> {
-    process: usize,
-    name: &'a str,
-    token: u64,
-    from: u64,
-    until: u64,
-}
-
-impl<'a> Hold<'a> {
-    fn parse(process: usize, text: &'a str) -> Option<Self> {
-        let fields: Vec<_> = text.split(' ').collect();
-        let [name, token, from, until] = fields[..] else { return None };
-        Some(Self {
-            process,
-            name,
-            token: token.parse().ok()?,
-            from: from.parse().ok()?,
-            until: until.parse().ok()?,
-        })
-    }
+/// Parses a time in which a client's guard claimed to be valid, in nanoseconds.
+fn parse(text: &str) -> Option<Hold> {
+    let fields: Vec<_> = text.split(' ').collect();
+    let [name, token, from, until] = fields[..] else { return None };
+    let time = from.parse().ok()?..until.parse().ok()?;
+    Some(Hold { name: name.to_owned(), time, token: Some(token.parse().ok()?) })
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -39,25 +27,21 @@ pub(crate) struct Violations {
 /// Reads the lines `held NAME TOKEN FROM UNTIL` in the log of each process.
 pub(crate) fn check(logs: &[&str]) -> Result<Violations> {
     let mut holds = Vec::new();
+    let mut first_holders = HashMap::new();
+    let mut has_handover = false;
     for (process, log) in logs.iter().enumerate() {
         for text in log.lines().filter_map(|line| line.strip_prefix("held ")) {
-            holds
-                .push(Hold::parse(process, text).with_context(|| format!("the hold `{text}` is malformed"))?);
+            let hold = parse(text).with_context(|| format!("the hold `{text}` is malformed"))?;
+            let first_holder = *first_holders.entry(hold.name.clone()).or_insert(process);
+            has_handover |= first_holder != process;
+            holds.push(hold);
         }
     }
-    holds.sort_by_key(|hold| hold.from);
-
-    let mut violations = Violations::default();
-    let mut has_handover = false;
-    for (index, hold) in holds.iter().enumerate() {
-        let earlier: Vec<_> = holds[..index].iter().filter(|other| other.name == hold.name).collect();
-        violations.overlaps += usize::from(earlier.iter().any(|other| other.until > hold.from));
-        violations.stale_tokens += usize::from(earlier.iter().any(|other| other.token >= hold.token));
-        has_handover |= earlier.iter().any(|other| other.process != hold.process);
-    }
-
     ensure!(has_handover, "no lock has passed from one machine to another, so the round proves nothing");
-    Ok(violations)
+
+    let found = exclusion::violations(&holds);
+    let overlaps = found.iter().filter(|one| matches!(one, Violation::Overlap { .. })).count();
+    Ok(Violations { overlaps, stale_tokens: found.len() - overlaps })
 }
 
 #[cfg(test)]
@@ -71,15 +55,9 @@ mod tests {
     }
 
     #[test]
-    fn each_hold_within_a_longer_one_overlaps() {
-        let logs = ["held a 1 10 90", "held a 2 30 40\nheld a 3 50 50"];
-        assert_eq!(check(&logs).unwrap(), Violations { overlaps: 2, stale_tokens: 0 });
-    }
-
-    #[test]
-    fn smaller_and_repeated_tokens_are_stale() {
-        let logs = ["held a 5 10 20", "held a 4 30 40\nheld a 5 50 60"];
-        assert_eq!(check(&logs).unwrap(), Violations { overlaps: 0, stale_tokens: 2 });
+    fn overlaps_and_stale_tokens_are_counted_apart() {
+        let logs = ["held a 2 10 90", "held a 1 30 40\nheld a 3 50 50"];
+        assert_eq!(check(&logs).unwrap(), Violations { overlaps: 2, stale_tokens: 1 });
     }
 
     #[test]

@@ -25,6 +25,8 @@ use crate::lines::{orders, say};
 const TTL: Duration = Duration::from_secs(30);
 /// The longest pause between two attempts of a client that polls.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
+/// Shorter than tokio's timer can sleep, and still long enough for an overlap to show.
+const BRIEF_HOLD: Duration = Duration::from_micros(50);
 /// Tasks start within this time, so that they do not run in step.
 const ARRIVALS: Duration = Duration::from_millis(50);
 
@@ -90,11 +92,10 @@ pub struct Options {
 /// An order for the client.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// So many tasks acquire the lock at once, and each adds 1 to the file.
+    /// So many tasks acquire the lock at once, and each holds it briefly.
     Together {
         name: String,
         tasks: u32,
-        counter: std::path::PathBuf,
     },
     /// So many tasks take one lock again and again, each with this pause between its calls.
     Always {
@@ -174,19 +175,21 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
     while let Some(line) = orders.recv().await {
         let mut account = Account::default();
         match serde_json::from_str(&line)? {
-            Order::Together { name, tasks, counter } => {
+            Order::Together { name, tasks } => {
                 let started = Instant::now();
                 let task = async || {
                     let (held, took) = client.acquire(&name).await?;
                     let waited = since(started);
-                    let number: u64 = std::fs::read_to_string(&counter)?.trim().parse()?;
-                    std::fs::write(&counter, (number + 1).to_string())?;
+                    let acquired_at = Instant::now().as_nanos();
+                    std::thread::sleep(BRIEF_HOLD);
+                    let hold = acquired_at..Instant::now().as_nanos();
                     held.release().await?;
-                    Ok::<_, Box<dyn std::error::Error + Send + Sync>>((waited, took))
+                    Ok::<_, Box<dyn std::error::Error + Send + Sync>>((waited, took, hold))
                 };
-                for (waited, took) in try_join_all((0..tasks).map(|_| task())).await? {
+                for (waited, took, hold) in try_join_all((0..tasks).map(|_| task())).await? {
                     account.waits_micros.push(waited);
                     account.rounds.extend(took);
+                    account.holds.push(hold);
                 }
             }
             Order::Always { name, tasks, lasts_millis, hold_micros, pause } => {

@@ -7,7 +7,7 @@ use futures::executor::block_on;
 use redlock::Locks;
 
 use super::client::{Account, Order, Strategy};
-use super::{Crowd, NODES, Stage};
+use super::{Crowd, NODES, Stage, check_exclusion};
 use crate::Result;
 use crate::lines::JsonProcess;
 use crate::progress::Progress;
@@ -94,7 +94,7 @@ impl Stage<'_> {
     /// lock.
     fn drain(&self, locks: &Locks, waiters: &mut [JsonProcess]) -> Result<TurnCost> {
         let guard = block_on(locks.lock("flood").acquire())?;
-        let order = Order::Together { name: "flood".into(), tasks: 1, counter: self.reset_counter()? };
+        let order = Order::Together { name: "flood".into(), tasks: 1 };
         for waiter in &mut *waiters {
             waiter.tell(&order)?;
             std::thread::sleep(self.effort.arrival_gap);
@@ -104,9 +104,9 @@ impl Stage<'_> {
         let before = Served::by_all(&self.fleet)?;
         let released = Instant::now();
         block_on(guard.release())?;
-        waiters.iter_mut().try_for_each(|waiter| waiter.reply::<Account>().map(drop))?;
+        let accounts: Vec<Account> = waiters.iter_mut().map(JsonProcess::reply).collect::<Result<_>>()?;
         let millis = released.elapsed().as_secs_f64() * 1e3 / count;
-        self.check_counter(waiters.len())?;
+        check_exclusion("flood", &accounts)?;
         Ok(TurnCost {
             millis,
             scripts: Served::by_all(&self.fleet)?.since(before, count * NODES as f64).scripts,

@@ -1,19 +1,18 @@
 //! The record of one run: its figures, and the check that no lock had two holders.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use redlock::Instant;
+use redlock_testkit::exclusion::{self, Hold};
 
 use crate::Result;
 
-/// The time in which a holder or leader worked under a valid lock.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Hold {
-    pub(super) since: Instant,
-    pub(super) until: Instant,
-    pub(super) token: u64,
+/// The time in which a holder or leader has worked under a valid lock, up to now. A lock that had
+/// expired when its work began was never held.
+pub(super) fn hold(name: &str, since: Instant, valid_until: Instant, token: u64) -> Option<Hold> {
+    let time = since.as_nanos()..Instant::now().min(valid_until).as_nanos();
+    (since <= valid_until).then(|| Hold { name: name.to_owned(), time, token: Some(token) })
 }
 
 #[derive(Default)]
@@ -21,8 +20,7 @@ pub(super) struct History {
     /// The requests that have ended, and the errors of those that failed.
     pub(super) requests: usize,
     pub(super) errors: Vec<String>,
-    /// The holds of each lock.
-    pub(super) holds: BTreeMap<usize, Vec<Hold>>,
+    pub(super) holds: Vec<Hold>,
     /// The number of terms that have begun, and the terms that have ended.
     pub(super) leaders: usize,
     pub(super) terms: Vec<Hold>,
@@ -44,42 +42,30 @@ pub(super) struct Outcome {
 impl History {
     /// The time from `returned` to the next lock that a request got.
     pub(super) fn next_lock(&self, returned: Instant) -> Option<Duration> {
-        let starts = self.holds.values().flatten().map(|hold| hold.since);
+        let starts = self.holds.iter().map(|hold| Instant::from_nanos(hold.time.start));
         Some(starts.filter(|&since| since >= returned).min()?.saturating_since(returned))
     }
 
     /// Call it when all terms have ended. Fails if a lock or the election had two holders.
     pub(super) fn outcome(&self, run: Range<Instant>, returned: Instant) -> Result<Outcome> {
-        self.holds.values().chain([&self.terms]).try_for_each(|holds| check(holds))?;
+        exclusion::check(&self.holds)?;
+        exclusion::check(&self.terms)?;
         if let Some(error) = &self.campaign_error {
             return Err(format!("a replica has stopped campaigning: {error}").into());
         }
+
+        let (start, end) = (run.start.as_nanos(), run.end.as_nanos());
         let led =
-            self.terms.iter().map(|term| term.until.min(run.end).saturating_since(term.since.max(run.start)));
+            self.terms.iter().map(|term| term.time.end.min(end).saturating_sub(term.time.start.max(start)));
         Ok(Outcome {
             requests: self.requests,
             failed: self.errors.len(),
             first_error: self.errors.first().cloned(),
-            leaderless: run.end.saturating_since(run.start).saturating_sub(led.sum()),
-            changes: self.terms.iter().filter(|term| term.until < run.end).count(),
+            leaderless: Duration::from_nanos((end - start).saturating_sub(led.sum())),
+            changes: self.terms.iter().filter(|term| term.time.end < end).count(),
             next_lock: self.next_lock(returned).ok_or("no request got a lock")?,
         })
     }
-}
-
-fn check(holds: &[Hold]) -> Result<()> {
-    // A lock that had expired when its work began was never held.
-    let mut holds: Vec<_> = holds.iter().filter(|hold| hold.since <= hold.until).collect();
-    holds.sort_by_key(|hold| hold.since);
-    for (first, second) in holds.iter().zip(holds.iter().skip(1)) {
-        if second.since < first.until {
-            return Err(format!("two holders at once: {first:?} and {second:?}").into());
-        }
-        if second.token <= first.token {
-            return Err(format!("a fencing token did not rise: {first:?}, then {second:?}").into());
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -92,11 +78,17 @@ mod tests {
 
     /// The outcome of a run from second 10 to 30, whose nodes returned in second 15.
     fn outcome(holds: &[(u64, u64, u64)], terms: &[(u64, u64, u64)]) -> Result<Outcome> {
-        let hold =
-            |&(since, until, token): &(u64, u64, u64)| Hold { since: at(since), until: at(until), token };
-        let holds = [(0, holds.iter().map(hold).collect())].into();
-        History { holds, terms: terms.iter().map(hold).collect(), ..History::default() }
-            .outcome(at(10)..at(30), at(15))
+        let hold = |&(since, until, token): &(u64, u64, u64)| Hold {
+            name: String::new(),
+            time: at(since).as_nanos()..at(until).as_nanos(),
+            token: Some(token),
+        };
+        History {
+            holds: holds.iter().map(hold).collect(),
+            terms: terms.iter().map(hold).collect(),
+            ..History::default()
+        }
+        .outcome(at(10)..at(30), at(15))
     }
 
     #[test]

@@ -11,7 +11,7 @@ use redlock::{Instant, Locks, Term};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::history::{History, Hold, Outcome};
+use super::history::{History, Outcome, hold};
 use super::servers::{Servers, until};
 use crate::Result;
 
@@ -98,8 +98,8 @@ struct Leading {
 
 impl Drop for Leading {
     fn drop(&mut self) {
-        let until = Instant::now().min(self.term.valid_until());
-        self.recorder.history().terms.push(Hold { since: self.since, until, token: self.term.epoch().get() });
+        let term = hold("leader", self.since, self.term.valid_until(), self.term.epoch().get());
+        self.recorder.history().terms.extend(term);
     }
 }
 
@@ -121,8 +121,8 @@ async fn serve(replicas: Vec<Locks>, rate: u32, wait: Duration, recorder: Record
 }
 
 async fn request(locks: &Locks, wait: Duration, recorder: &Recorder) -> Result<()> {
-    let name = rand::random_range(0..NAMES);
-    let lock = locks.lock(format!("request:{name}"));
+    let name = format!("request:{}", rand::random_range(0..NAMES));
+    let lock = locks.lock(&name);
     let guard = match wait {
         Duration::ZERO => lock.try_acquire().await?,
         wait => Some(lock.wait_at_most(wait).acquire().await?),
@@ -131,9 +131,10 @@ async fn request(locks: &Locks, wait: Duration, recorder: &Recorder) -> Result<(
     let Some(guard) = guard else { return Ok(()) };
     let since = Instant::now();
     tokio::time::sleep(WORK).await;
-    let (until, is_valid) = (Instant::now().min(guard.valid_until()), guard.is_valid());
+    let is_valid = guard.is_valid();
     let token = guard.fencing_token().ok_or("a lock has no fencing token")?.get();
-    recorder.history().holds.entry(name).or_default().push(Hold { since, until, token });
+    let hold = hold(&name, since, guard.valid_until(), token);
+    recorder.history().holds.extend(hold);
     guard.finish().await;
     if is_valid { Ok(()) } else { Err("the lock was lost during the work".into()) }
 }

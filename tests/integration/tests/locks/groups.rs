@@ -4,6 +4,5 @@
 mod change;
 mod choice;
 mod errors;
-mod ledger;
 mod two_groups;
 mod world;

@@ -1,12 +1,13 @@
-//! Groups change while clients contend. Updates are lost only if the documented steps are skipped.
+//! Groups change while clients contend. Holds overlap only if the documented steps are skipped.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use futures::future::join_all;
 use redlock::{Instant, LockGroups};
+use redlock_testkit::exclusion::{self, Hold, Violation};
 use tokio::sync::Barrier;
 
-use crate::groups::ledger::Ledger;
 use crate::groups::world::{Client, Sets, World};
 
 const CLIENTS: u32 = 4;
@@ -26,7 +27,7 @@ struct Scene<'a> {
     client: &'a Client,
     start: Instant,
     name: &'a str,
-    ledger: &'a Ledger,
+    holds: &'a RefCell<Vec<Hold>>,
     gate: Option<&'a Barrier>,
 }
 
@@ -50,30 +51,39 @@ impl Scene<'_> {
     async fn turn(&self, groups: &LockGroups) {
         let env = &self.client.env;
         let guard = groups.lock(self.name).acquire().await.unwrap();
-        let written = env.now().saturating_add(Duration::from_millis(1));
-        self.ledger.add_one(&guard.held(), env.sleep_until(written)).await;
+        let since = env.now();
+        env.sleep_until(since.saturating_add(Duration::from_millis(1))).await;
+
+        let time = since.as_nanos()..env.now().as_nanos();
+        let token = Some(guard.fencing_token().unwrap().get());
+        self.holds.borrow_mut().push(Hold { name: self.name.to_owned(), time, token });
         guard.release().await.unwrap();
     }
 }
 
-/// Runs the clients. `course` gets a client's number, and returns its phases.
-fn run(world: &World, sets: &Sets, waiting: Waiting, course: impl Fn(u32, &Client) -> Course<'_>) -> Ledger {
+/// Runs the clients, and returns their holds. `course` gets a client's number, and returns its phases.
+fn run(
+    world: &World,
+    sets: &Sets,
+    waiting: Waiting,
+    course: impl Fn(u32, &Client) -> Course<'_>,
+) -> Vec<Hold> {
     let clients: Vec<_> = (0..CLIENTS).map(|_| world.client(sets)).collect();
-    let (ledger, gate) = (Ledger::default(), Barrier::new(clients.len()));
+    let (holds, gate) = (RefCell::default(), Barrier::new(clients.len()));
     let (start, name) = (world.sim.now(), sets.name.as_str());
     let gate = (waiting == Waiting::ForAll).then_some(&gate);
     let scenes: Vec<_> =
-        clients.iter().map(|client| Scene { client, start, name, ledger: &ledger, gate }).collect();
+        clients.iter().map(|client| Scene { client, start, name, holds: &holds, gate }).collect();
     let work = |(number, scene): (_, _)| Scene::work(scene, course(number, scene.client));
     world.sim.block_on(join_all((0..).zip(&scenes).map(work)));
-    ledger
+    holds.take()
 }
 
 #[test]
 fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
     for (seed, sets) in (0..).zip(&Sets::both()) {
         let world = World::with_clocks_an_hour_apart(seed);
-        let ledger = run(&world, sets, Waiting::ForAll, |number, client| {
+        let holds = run(&world, sets, Waiting::ForAll, |number, client| {
             // The clients switch one after the other.
             let phase = |phase: u32| STEP * CLIENTS * phase + STEP * number;
             vec![
@@ -85,7 +95,8 @@ fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
                 (&client.old, phase(5)),
             ]
         });
-        ledger.assert_exact();
+        assert!(!holds.is_empty());
+        exclusion::check(&holds).unwrap();
     }
 }
 
@@ -94,12 +105,12 @@ fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
 fn two_hold(sets: &Sets, in_between: Duration) -> bool {
     (1..=20).any(|seed| {
         let world = World::new(seed);
-        let ledger = run(&world, sets, Waiting::ForNobody, |number, client| {
+        let holds = run(&world, sets, Waiting::ForNobody, |number, client| {
             let switch = STEP * (number + 1);
             let changed = (&client.changing, switch + in_between);
             vec![(&client.old, switch), changed, (&client.new, STEP * CLIENTS * 2)]
         });
-        ledger.so_far().overlaps > 0
+        exclusion::violations(&holds).iter().any(|one| matches!(one, Violation::Overlap { .. }))
     })
 }
 
