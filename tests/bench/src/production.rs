@@ -16,7 +16,7 @@ use super::contention::{Crowd, check_exclusion, in_blocks};
 use super::layout::NODES;
 use super::section::Section;
 use results::{Measured, Samples};
-use rows::{LONG_HOLD, Load, PAUSE_BETWEEN_CALLS, Row, TASKS};
+use rows::{LONG_HOLD, PAUSE_BETWEEN_CALLS, Row, TASKS};
 use site::Site;
 
 /// How much to measure.
@@ -68,7 +68,7 @@ fn clients(effort: &Effort, row: Row) -> Result<Vec<Client>> {
 
     match (row.layout.is_single(), row.load) {
         #[cfg(feature = "redissun")]
-        (true, Load::Free { .. }) => clients.push(client("redissun", Strategy::RedissunFenced)),
+        (true, rows::Load::Free { .. }) => clients.push(client("redissun", Strategy::RedissunFenced)),
         #[cfg(feature = "redissun")]
         (true, _) => clients.push(client("redissun", Strategy::RedissunFair)),
         _ => clients.push(client("rslock", Strategy::Rslock)),
