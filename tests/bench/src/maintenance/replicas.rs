@@ -66,7 +66,10 @@ impl Replicas {
     /// Waits for the first lock since the nodes have `returned`, and for one TTL, in which a failed
     /// renewal shows.
     pub(super) fn finish(mut self, returned: Instant) -> Result<Outcome> {
-        until("a request gets its lock", || Ok(self.recorder.history().next_lock(returned).is_some()))?;
+        until("a request gets its lock", || Ok(self.recorder.history().next_lock(returned).is_some()))
+            .map_err(|error| {
+                format!("{error}; the last failure: {:?}", self.recorder.history().errors.last())
+            })?;
         thread::sleep(self.ttl);
         let ended = Instant::now();
         self.runtime.block_on(self.tasks.shutdown());
