@@ -11,10 +11,12 @@ use crate::figures::counted;
 /// The blocks of contended locks are so many times as long as the others.
 const CONTENDED_FACTOR: u32 = 2;
 /// A distant queue serves only a few waiters a second.
-const DISTANT_FACTOR: u32 = 4;
-/// Distant pollers need dozens of round trips to reach a steady rate. The library's tasks leave a
-/// gap only every few seconds, and a block without several of those would flatter it.
-const LONGEST_FACTOR: u32 = 8;
+const DISTANT_FACTOR: u32 = 3;
+/// Distant pollers need dozens of round trips to reach a steady rate.
+const POLLING_FACTOR: u32 = 6;
+/// The library's tasks leave a gap only every few seconds. A block without several of those would
+/// flatter it.
+const FACTOR_WITH_GAPS: u32 = 8;
 
 /// The tasks of a process that want the same lock, where there are several.
 pub(super) const TASKS: u32 = 4;
@@ -139,7 +141,7 @@ fn strategies(effort: &Effort, layout: Layout, load: Load) -> &'static [Strategy
         // With a distant node, so many waiters would each get about one turn in a block.
         (Load::OneLock(Rivals::ManyProcesses), _) if layout != Layout::Near => &[],
         (Load::OneLock(Rivals::Tasks | Rivals::PausingTasks), Layout::Mixed) => &[],
-        (Load::NextTask | Load::ColdStart, Layout::SingleNear | Layout::SingleFar) => &[],
+        (Load::NextTask | Load::OneLock(Rivals::Tasks) | Load::ColdStart, _) if layout.is_single() => &[],
         _ => &[Strategy::Synced],
     }
 }
@@ -186,10 +188,10 @@ impl Row {
     pub(super) fn block_length(self, effort: &Effort, strategy: Strategy) -> Duration {
         let factor = match (self.load, self.layout) {
             (Load::Free { .. } | Load::ColdStart, _) => 1,
-            (_, Layout::Far) => LONGEST_FACTOR,
-            (_, Layout::SingleFar) => DISTANT_FACTOR,
-            (Load::NextTask, _) if strategy == Strategy::Synced => LONGEST_FACTOR,
-            (Load::OneLock(_), Layout::Mixed) if strategy == Strategy::Rslock => LONGEST_FACTOR,
+            (Load::NextTask, _) if strategy == Strategy::Synced => FACTOR_WITH_GAPS,
+            (Load::OneLock(_), Layout::Far) => POLLING_FACTOR,
+            (Load::OneLock(_), Layout::Mixed) if strategy == Strategy::Rslock => POLLING_FACTOR,
+            (Load::OneLock(_), Layout::SingleFar) => DISTANT_FACTOR,
             _ => CONTENDED_FACTOR,
         };
         effort.lasts * factor
@@ -216,7 +218,7 @@ impl Row {
 
 /// The shortest and the longest block of a contended lock.
 pub(super) fn contended_blocks(effort: &Effort) -> [Duration; 2] {
-    [CONTENDED_FACTOR, LONGEST_FACTOR].map(|factor| effort.lasts * factor)
+    [CONTENDED_FACTOR, FACTOR_WITH_GAPS].map(|factor| effort.lasts * factor)
 }
 
 #[test]
