@@ -4,6 +4,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
+use std::time::Duration;
 
 use futures::TryFutureExt as _;
 
@@ -11,8 +12,8 @@ use crate::env::{Env, catch_panic, lock};
 use crate::id::{Instant, LockName};
 use crate::node::wrapper::NodeWrapper;
 use crate::node::{
-    Abilities, Blocker, ClockReading, Incarnation, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind,
-    NodeFuture, NodeRequest, PeriodScope, ReplyTo, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, ExtendRequest, Incarnation, MemoryStatus, NamePage,
+    Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest, PeriodScope, ReplyTo, Watch,
 };
 
 pub(super) struct UserNode {
@@ -121,9 +122,16 @@ impl NodeWrapper for UserNode {
     }
 
     fn submit(self: Arc<Self>, request: NodeRequest, give_up_at: Instant) -> Option<NodeRequest> {
+        // Allow no deduction from the validity, because a wrapper that builds its own grant from the
+        // public fields would lose it.
+        let leeway = Duration::ZERO;
         let request = match request {
-            NodeRequest::Acquire(request, to) => NodeRequest::Acquire(request, self.guard_callback(to)),
-            NodeRequest::Extend(request, to) => NodeRequest::Extend(request, self.guard_callback(to)),
+            NodeRequest::Acquire(request, to) => {
+                NodeRequest::Acquire(AcquireRequest { leeway, ..request }, self.guard_callback(to))
+            }
+            NodeRequest::Extend(request, to) => {
+                NodeRequest::Extend(ExtendRequest { leeway, ..request }, self.guard_callback(to))
+            }
             NodeRequest::Raise(request, to) => NodeRequest::Raise(request, self.guard_callback(to)),
             NodeRequest::Release(request, to) => NodeRequest::Release(request, self.guard_callback(to)),
         };

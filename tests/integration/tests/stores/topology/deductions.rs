@@ -112,3 +112,16 @@ fn renewal_on_an_isolated_master_gains_only_what_its_proof_covers() {
 
     assert!(guard.valid_until() < successor_grants_at);
 }
+
+/// A user's wrapper could build its own grant, and so lose the deduction.
+#[test]
+fn node_that_the_program_has_started_still_needs_a_new_proof() {
+    let group = slow_sentinels();
+    let node = RedisNode::start(by_sentinels(&group), real_env().unwrap(), Protections::default()).unwrap();
+    let locks = block_on(patient().node(node).ttl(LONG).max_ttl(LONG).init()).unwrap();
+    drop(block_on(locks.lock("before").acquire()).unwrap());
+    isolate(&group, LONG);
+
+    let error = block_on(locks.lock("after").try_acquire()).unwrap_err().to_string();
+    assert!(error.contains("may have been replaced"), "{error}");
+}
