@@ -23,6 +23,36 @@ pub(crate) fn shareable<T>(future: BoxFuture<'_, T>) -> impl Future<Output = T> 
     poll_fn(move |context| future.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(context))
 }
 
+/// As `futures::future::join_all`, which compiles to about 20 kB for each type of future. This
+/// passes it only one type.
+pub(crate) fn join_all<'a, T: Send + 'a>(
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
+) -> BoxFuture<'a, Vec<T>> {
+    let mut all = Vec::new();
+    for future in futures {
+        all.push(boxed(future));
+    }
+    join_boxed(all)
+}
+
+fn join_boxed<'a, T: Send + 'a>(futures: Vec<BoxFuture<'a, T>>) -> BoxFuture<'a, Vec<T>> {
+    Box::pin(async move {
+        let mut outputs = Vec::new();
+        outputs.resize_with(futures.len(), || None);
+
+        let mut tasks = Vec::new();
+        for (future, output) in futures.into_iter().zip(&mut outputs) {
+            tasks.push(boxed(async move { *output = Some(future.await) }));
+        }
+        run_all(tasks).await;
+        outputs.into_iter().flatten().collect()
+    })
+}
+
+fn run_all<'a>(tasks: Vec<BoxFuture<'a, ()>>) -> BoxFuture<'a, Vec<()>> {
+    Box::pin(futures::future::join_all(tasks))
+}
+
 /// As [`boxed`], without the allocation, for the path of a free lock. Callers still compile the
 /// future's destructor. The function that returns this must be neither generic nor inlined.
 pub(crate) fn precompiled<F: Future>(future: F) -> impl Future<Output = F::Output> {

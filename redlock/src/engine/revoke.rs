@@ -11,8 +11,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join;
 
+use crate::compact::join_all;
 use crate::engine::core::ClientState;
 use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;

@@ -4,10 +4,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::{Group, LockGroups};
 use crate::api::locks::{Locks, ShutdownReport};
+use crate::compact::join_all;
 
 impl LockGroups {
     /// The group that a name belongs to. During a [change](LockGroups::changing), this is the group

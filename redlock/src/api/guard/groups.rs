@@ -1,9 +1,7 @@
 //! The guard of a lock that has a lease in each of two groups of nodes.
 
-use futures::future::join_all;
-
 use super::{Held, LockGuard};
-use crate::compact::shareable;
+use crate::compact::{join_all, shareable};
 use crate::engine::hold::error::ReleaseError;
 use crate::engine::hold::lease::HoldHandle;
 use crate::protocol::safety::lease::{Event, Standing};

@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, select_all};
+use futures::future::select_all;
 use smallvec::SmallVec;
 
 use crate::api::election::Announcement;
 use crate::api::lock::conflicts::warn_of_risk_margin;
+use crate::compact::join_all;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::{HoldHandle, LockState};
 use crate::engine::period::{self, PeriodError, Start};

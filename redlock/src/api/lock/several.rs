@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 
 use super::Lock;
 use super::collection::{Several, into_collection};
@@ -12,6 +12,7 @@ use super::request::Siblings;
 use super::second_chance::second_chance;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::compact::join_all;
 use crate::engine::acquire::pipeline::acquire_pipelined;
 use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;

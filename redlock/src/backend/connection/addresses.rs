@@ -5,11 +5,12 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 
 use super::dial::Dialer;
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::{Code, Finding, NodeErrorKind, Severity};
 use crate::protections::Protections;
@@ -88,7 +89,7 @@ impl StrayLog {
 ///
 /// `identify` opens a new connection to one resolved address of a server, and reads the identity of
 /// its store. Its result is `None` if that fails or times out.
-pub(crate) async fn compare_all<'a, T: StoreIdentity>(
+pub(crate) async fn compare_all<'a, T: StoreIdentity + Send>(
     dialer: &Dialer,
     wording: &Wording,
     addresses: &'a [Endpoint],
@@ -106,7 +107,7 @@ pub(crate) async fn compare_all<'a, T: StoreIdentity>(
 
 type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
 
-async fn compare_once<'a, T: StoreIdentity>(
+async fn compare_once<'a, T: StoreIdentity + Send>(
     dialer: &Dialer,
     wording: &Wording,
     addresses: &'a [Endpoint],
@@ -147,7 +148,11 @@ impl<T> Sample<T> {
 }
 
 /// Reads the store's identity from every IP address that the host name resolves to.
-async fn sample<'a, T>(dialer: &Dialer, address: &'a Endpoint, identify: &Identify<'a, T>) -> Sample<T> {
+async fn sample<'a, T: Send>(
+    dialer: &Dialer,
+    address: &'a Endpoint,
+    identify: &Identify<'a, T>,
+) -> Sample<T> {
     let resolved = dialer.resolve_fresh(address).await.unwrap_or_default();
     let count = CONNECTIONS.div_ceil(resolved.len().max(1));
     let queries = resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify));
@@ -160,7 +165,7 @@ async fn sample<'a, T>(dialer: &Dialer, address: &'a Endpoint, identify: &Identi
     all
 }
 
-async fn identify_repeatedly<'a, T>(
+async fn identify_repeatedly<'a, T: Send>(
     address: &'a Endpoint,
     target: SocketAddr,
     count: usize,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
-use futures::future::{join_all, join3};
+use futures::future::join3;
 
 use super::failure::{Failure, NO_SPACE, Result, reply_within};
 use super::identity::{Origin as _, unless_denied};
@@ -15,6 +15,7 @@ use crate::backend::connection::addresses::STRAY_ADVICE;
 use crate::backend::connection::task::{sleep, within};
 use crate::backend::examine::diagnosis;
 use crate::backend::examine::version_numbers;
+use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::{Code, Examination, Expiring, Finding, Identity, NodeErrorKind, unreachable_advice};
 

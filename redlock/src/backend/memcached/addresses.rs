@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, join_all, ready};
+use futures::future::{BoxFuture, ready};
 
 use super::clock::Process;
 use super::connection::Connection;
@@ -12,6 +12,7 @@ use super::shard::Shard;
 use crate::backend::connection::addresses::{Wording, compare_all};
 use crate::backend::connection::dial::shared_name;
 use crate::backend::fault::Fault;
+use crate::compact::join_all;
 use crate::node::{Finding, NodeErrorKind};
 use crate::protocol::safety::shared_name::StoreIdentity;
 

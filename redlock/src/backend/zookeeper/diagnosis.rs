@@ -1,6 +1,5 @@
 //! Finds out why no member has granted a session, since the client library does not report it.
 
-use futures::future::join_all;
 use zookeeper_client::Error;
 
 use super::connect::ConnectError;
@@ -10,6 +9,7 @@ use crate::backend::connection::dial::{Dialer, Stream};
 use crate::backend::connection::task::within;
 use crate::backend::fault::{Fault, permanent_kind};
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::node::{Cause, NodeErrorKind};
 
 const LIMIT_QUESTION: &str = "does this machine have more connections to it than maxClientCnxns allows?";

@@ -4,7 +4,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::connect::Target;
@@ -13,6 +12,7 @@ use crate::backend::connection::dial::{Dialer, Stream};
 use crate::backend::connection::task::within;
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::node::{Cause, Code, Finding, unreachable_advice};
 
 /// Longer replies are cut off.

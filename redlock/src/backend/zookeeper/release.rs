@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, select};
+use futures::future::select;
 use zookeeper_client::{Error, MultiWriter};
 
 use super::change::{MAX_ATTEMPTS, check_holder, remaining, too_many_conflicts, wrong_type};
@@ -15,6 +15,7 @@ use super::restart_guard;
 use super::session::{NameState, Session, StoredLock};
 use super::state::ZooKeeperState;
 use crate::backend::fault::Fault;
+use crate::compact::join_all;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Cause, Inspection, NodeError, OwnerId, Released};
 

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use futures::future::{FutureExt as _, join_all, pending};
+use futures::future::{FutureExt as _, pending};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 
@@ -25,6 +25,7 @@ use crate::backend::connection::silence::{self, Ttls};
 use crate::backend::connection::task::{sleep, within};
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::id::Ttl;
 use crate::node::{Cause, NodeErrorKind};

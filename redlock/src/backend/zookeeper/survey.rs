@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
 use super::candidate::{Candidate, Opener};
@@ -22,6 +22,7 @@ use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::connection::task::{sleep, until};
 use crate::backend::fault::Fault;
+use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::history::Ensemble;

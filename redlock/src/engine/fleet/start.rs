@@ -8,9 +8,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt, join_all, pending};
+use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
+use crate::compact::join_all;
 use crate::engine::deadline::before;
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus, Roster};

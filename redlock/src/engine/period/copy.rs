@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::join_all;
 
 use super::{PeriodError, Register};
+use crate::compact::join_all;
 use crate::engine::fleet::{Driver, NameList};
 use crate::id::{LockName, MemoryStatus};
 use crate::node::{NodeError, PeriodScope};

@@ -3,9 +3,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::inspect::{Holding, LockView, inspect_with_rank};
+use crate::compact::join_all;
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;

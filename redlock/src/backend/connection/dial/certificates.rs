@@ -5,7 +5,6 @@
 
 use std::sync::{Arc, Weak};
 
-use futures::future::join_all;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,6 +13,7 @@ use super::Dialer;
 use crate::backend::access::tls::{Tls, TlsServer, handshake};
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::{Diagnosis, Expiring, Finding, Forecast, Hazard, Level};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use futures::future::{join, join_all, pending, select, select_all};
+use futures::future::{join, pending, select, select_all};
 
 use super::identity::MemberIdentity;
 use super::map::{SlotMap, View};
@@ -15,6 +15,7 @@ use crate::backend::fault::Fault;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;

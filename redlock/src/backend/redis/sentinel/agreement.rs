@@ -3,13 +3,13 @@
 
 use std::sync::Mutex;
 
-use futures::future::join_all;
 use tokio::sync::Notify;
 
 use super::{Naming, Replies, SentinelState, WaitFor, brief_timeout, claims, query_all, query_one};
 use crate::backend::connection::addresses::{StrayLog, Wording};
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::Agreement;

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join;
 
 use super::claims::query_info;
 use super::isolation::{FailoverTiming, WriteLimit};
@@ -16,6 +16,7 @@ use super::{Replies, SentinelState, WaitFor, count_processes, identity, query_al
 use crate::backend::connection::task::within;
 use crate::backend::fault::Fault;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::node::{Code, Finding, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 

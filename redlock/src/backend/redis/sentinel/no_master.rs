@@ -1,12 +1,11 @@
 //! Explains why no sentinel has named a master.
 
-use futures::future::join_all;
-
 use super::SentinelState;
 use crate::backend::fault::{Fault, permanent_kind};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::settings::endpoint::{Endpoint, join};
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 

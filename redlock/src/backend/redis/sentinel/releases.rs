@@ -14,7 +14,7 @@ use std::mem::take;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt as _, join, join_all, select_ok};
+use futures::future::{BoxFuture, FutureExt as _, join, select_ok};
 use tokio::sync::Notify;
 
 use super::SentinelState;
@@ -37,7 +37,7 @@ use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::{Connection, Outcome};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::compact::boxed;
+use crate::compact::{boxed, join_all};
 use crate::env::lock;
 use crate::id::{Instant, LockName};
 use crate::node::{

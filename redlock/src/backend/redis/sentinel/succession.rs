@@ -8,13 +8,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::{SentinelState, WaitFor, query_all, query_timeout};
 use crate::backend::connection::task::sleep;
 use crate::backend::fault::Fault;
 use crate::backend::redis::session::state::Session;
 use crate::backend::settings::endpoint::Endpoint;
+use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::failover::Listing;

@@ -4,7 +4,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, join_all, pending};
+use futures::future::{BoxFuture, join, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
@@ -16,7 +16,7 @@ use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::{field, has_replicated};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::settings::endpoint::Endpoint;
-use crate::compact::boxed;
+use crate::compact::{boxed, join_all};
 use crate::node::Cause;
 use crate::protocol::safety::failover::Gap;
 use crate::protocol::safety::failover::suspect::{Inquiry, SentinelReport};

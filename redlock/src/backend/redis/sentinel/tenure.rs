@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join;
 
 use super::claims::query_info;
 use super::{Replies, SentinelState, WaitFor, brief_timeout, query_all, query_timeout, succession};
 use crate::backend::connection::task::sleep;
 use crate::backend::redis::codec::server_info::field;
+use crate::compact::join_all;
 use crate::protocol::safety::failover::succession::Tenure;
 
 /// The pause between two rounds of queries.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fred::interfaces::Resp3Frame;
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join};
 
 use super::state::NodeState;
 use crate::backend::fault::Fault;
@@ -11,6 +11,7 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::transport::connection::Connection;
+use crate::compact::join_all;
 use crate::node::ClockReading;
 
 /// Reads the server's clock, even if the connection has reached its limit of pending requests.

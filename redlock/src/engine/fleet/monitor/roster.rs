@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::NodeMonitor;
+use crate::compact::join_all;
 use crate::engine::fleet::roster::{self, RosterError};
 use crate::id::{MemoryStatus, Roster};
 use crate::node::{MarkRequest, NodeError, NodeErrorKind};

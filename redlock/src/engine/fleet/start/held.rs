@@ -5,8 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
+use crate::compact::join_all;
 use crate::engine::dispatch::reply_within;
 use crate::engine::fleet::requests::MAX_PAGES;
 use crate::env::Env;

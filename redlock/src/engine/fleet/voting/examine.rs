@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 
+use crate::compact::join_all;
 use crate::engine::dispatch::reply_within;
 use crate::engine::settings::Settings;
 use crate::env::Env;

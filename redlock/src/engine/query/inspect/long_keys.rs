@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::join_all;
 use futures::stream::BoxStream;
 
 use super::list::{MAX_CONCURRENT_INSPECTIONS, names_of};
 use super::{ListError, content};
+use crate::compact::join_all;
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;

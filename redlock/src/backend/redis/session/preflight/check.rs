@@ -11,7 +11,7 @@ use std::sync::Arc;
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 
 use super::unread::{Unread, unread};
 use crate::backend::fault::Fault;
@@ -21,6 +21,7 @@ use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::script_loading::load_and_call;
 use crate::backend::redis::transport::connection::Connection;
+use crate::compact::join_all;
 use crate::node::{Cause, NodeErrorKind};
 
 /// The text of `check.lua`. It is the same for every server, so the handshake can call it before it

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::join_all;
-
+use crate::compact::join_all;
 use crate::engine::deadline::before;
 use crate::engine::fleet::readiness::Usage;
 use crate::env::Env;
