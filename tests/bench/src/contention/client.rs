@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use futures::future::try_join_all;
 use rand::RngExt as _;
 use redlock::backend::redis::RedisConfig;
-use redlock::{Instant, LockGuard, Locks};
+use redlock::{Instant, LockGuard, Locks, ReleaseError};
 use redlock_testkit::load::{Load, UNTIL_STOPPED};
 use rslock::{LockError, LockManager};
 use serde::{Deserialize, Serialize};
@@ -438,7 +438,14 @@ async fn try_rslock(manager: &LockManager, name: &str) -> Result<Option<Held>> {
 impl Held {
     async fn release(self) -> Result<()> {
         match self {
-            Self::Ours(guard) => Ok(guard.release().await?),
+            Self::Ours(guard) => match guard.release().await {
+                // The release continues in the background. rslock also goes on after a stall.
+                Err(error @ ReleaseError::Unconfirmed { .. }) => {
+                    eprintln!("{error}");
+                    Ok(())
+                }
+                result => Ok(result?),
+            },
             #[cfg(feature = "etcd")]
             Self::Etcd(mut client, lock) => Ok(client.unlock(lock.key()).await.map(drop)?),
             #[cfg(feature = "redissun")]
