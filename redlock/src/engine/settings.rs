@@ -162,8 +162,8 @@ pub(crate) fn fast_round_trip(node_timeout: Duration) -> Duration {
 pub(crate) const DEFAULT_FENCING_RETENTION: Duration = Duration::from_secs(600);
 
 /// The default limit on handoffs of one lease within a process. A higher limit is faster, but less
-/// fair to other processes. In the `one-key` benchmark, a hundred waiters take about 1.3 times as
-/// long with a limit of 64 as with 128.
+/// fair to other processes. A hundred waiters for one lock on loopback take about 1.3 times as long
+/// with a limit of 64 as with 128.
 pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let cache = |server: &MemcachedServer| format!("memcached://{}", server.address());
     // A server belongs to one set of nodes.
     let alone = MemcachedServer::start()?;
-    // Only a server without `-M` sends its statistics with each grant.
+    // Only a server without `-M` sends its statistics with each batch of grants.
     let never_evicts = MemcachedServer::options().arg("-M");
     let alone_with_m = never_evicts.start()?;
     let caches_with_m = (0..5).map(|_| never_evicts.start()).collect::<Result<Vec<_>, _>>()?;
@@ -64,7 +64,7 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let all = harness::measure_each("stores", entries, &effort.tasks, &blocks)?;
     let section = Section::new("All stores side by side").text(format!(
         "Tasks on a current-thread runtime acquire and release uncontended locks. ZooKeeper runs without fsync here, \
-         so expect it to be slower in production. A memcached without `-M` sends its statistics with each grant, \
+         so expect it to be slower in production. A memcached without `-M` sends its statistics with each batch of grants, \
          to show that it has evicted nothing. {}",
         extent(&all)
     ));

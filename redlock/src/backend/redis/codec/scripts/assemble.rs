@@ -9,7 +9,7 @@
 //! * Comment lines and indentation are not sent.
 //!
 //! Simply concatenating the files, with all definitions at the top, is 7 % slower with one task and
-//! 14 % slower with four (benchmarks `latency` and `throughput`).
+//! 14 % slower with four (benchmark `throughput`).
 //!
 //! `check.lua`, `echo.lua`, `roster.lua`, `sign.lua` and `lib/redis_6_0.lua` are not assembled but
 //! sent with their comments, so editing even a comment in them changes a script's hash.
