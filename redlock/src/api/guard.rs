@@ -228,10 +228,10 @@ impl LockGuard {
     /// your future is cancelled before it could call this. It does not block.
     ///
     /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a
-    /// task in this process. That is usually at least two thirds of the TTL. To get a full TTL,
-    /// call [`extend`](Held::extend) first. Any [takeover delay](crate::Lock::takeover_delay) is
-    /// added to this time. A reader keeps only writers out. [`shutdown`](crate::Locks::shutdown)
-    /// neither releases the lock nor waits for it.
+    /// task in this process. That is usually at least two thirds of the TTL, or a little less
+    /// behind Sentinel. To get a full TTL, call [`extend`](Held::extend) first. Any
+    /// [takeover delay](crate::Lock::takeover_delay) is added to this time. A reader keeps only
+    /// writers out. [`shutdown`](crate::Locks::shutdown) neither releases the lock nor waits for it.
     ///
     /// Views and metrics count the lock as released immediately. After a loss, the call keeps only
     /// those keys that the nodes still have. It cannot undo an earlier

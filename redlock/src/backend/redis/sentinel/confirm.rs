@@ -135,14 +135,12 @@ pub(super) fn send(
 
         // Request a missing proof now, so that it arrives together with the check.
         let is_granted = matches!(reply, Ok(Reply::Granted(_)));
-        let proof = match proof {
-            Some(needed)
-                if is_granted && succession::prove(&state_for_reply, needed) != Some(Duration::ZERO) =>
-            {
-                Some(needed)
-            }
-            _ => None,
-        };
+        let mut proof = proof.filter(|_| is_granted);
+        if let Some(needed) = &mut proof
+            && succession::prove(&state_for_reply, needed) == Some(Duration::ZERO)
+        {
+            proof = None;
+        }
 
         let address = Arc::clone(&state_for_reply.node.address);
         let callback = Box::new(move |result: Result<Duration, Fault>| match result {
@@ -292,8 +290,8 @@ pub(super) async fn confirm_grants(state: &SentinelState) -> ! {
         }
         waiting.extend(new_grants.into_iter().map(|grant| CheckedGrant { grant, position, is_isolated }));
 
-        for checked in std::mem::take(&mut waiting) {
-            match conclude(state, &connection, &checked) {
+        for mut checked in std::mem::take(&mut waiting) {
+            match conclude(state, &connection, &mut checked) {
                 Some(result) => (checked.grant.callback)(result),
                 None => waiting.push(checked),
             }
@@ -376,7 +374,7 @@ async fn check(state: &SentinelState, timeout: Duration) -> Result<CheckedMaster
 fn conclude(
     state: &SentinelState,
     connection: &Arc<Connection>,
-    checked: &CheckedGrant,
+    checked: &mut CheckedGrant,
 ) -> Option<Result<Duration, Fault>> {
     if !Arc::ptr_eq(connection, &checked.grant.connection) {
         return Some(Err(ended()));
@@ -400,11 +398,11 @@ fn conclude(
 
     // An objection or an isolated master explains more than a missing proof does.
     let may_count = !matches!(decision, Decision::Refuse(_)) && !checked.is_isolated;
-    let deduction = match checked.grant.proof {
+    let deduction = match &mut checked.grant.proof {
         Some(proof) if may_count => match succession::prove(state, proof) {
             Some(deduction) => deduction,
             None => {
-                return (state.node.env.now() >= proof.give_up_at).then(|| Err(succession::refusal(state)));
+                return proof.is_overdue(state.node.env.now()).then(|| Err(succession::refusal(state)));
             }
         },
         _ => Duration::ZERO,

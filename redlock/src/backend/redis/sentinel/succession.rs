@@ -32,8 +32,11 @@ pub(super) struct NeededProof {
     /// The holder can spare the validity from now until this instant. Waiting for the grant uses
     /// that up, just as a deduction does.
     leeway_ends_at: Instant,
+    /// The time that a new proof may take.
+    patience: Duration,
     /// When to stop waiting for it. That is before the caller gives up, so that it learns why.
-    pub(super) give_up_at: Instant,
+    /// `None` while the known proof is enough.
+    give_up_at: Option<Instant>,
 }
 
 impl NeededProof {
@@ -46,21 +49,30 @@ impl NeededProof {
         timeout: Duration,
     ) -> Option<Self> {
         let now = state.node.env.now();
+        let patience = timeout / 8 * 7;
         Some(Self {
             as_of: proof_needed(now, ttl, max_ttl(session)?, state.node.config.is_max_ttl_stated),
             leeway_ends_at: now.saturating_add(leeway),
-            give_up_at: now.saturating_add(timeout / 8 * 7),
+            patience,
+            give_up_at: Some(now.saturating_add(patience)),
         })
+    }
+
+    /// Whether a missing proof has had its time. A grant can use up its leeway while it waits for a
+    /// replica. Nobody has asked for a new proof until then, so that time starts only now.
+    pub(super) fn is_overdue(&mut self, now: Instant) -> bool {
+        now >= *self.give_up_at.get_or_insert(now.saturating_add(self.patience))
     }
 }
 
 /// Returns the time to take off a grant's validity. If the proof is too old for the grant, asks for
 /// newer evidence and returns `None`.
-pub(super) fn prove(state: &SentinelState, needed: NeededProof) -> Option<Duration> {
+pub(super) fn prove(state: &SentinelState, needed: &mut NeededProof) -> Option<Duration> {
     let leeway = needed.leeway_ends_at.saturating_since(state.node.env.now());
     let mut succession = state.failover.succession();
     if let Some(deduction) = succession.evidence.deduction(needed.as_of, leeway, &state.node.protections) {
         succession.has_deducted |= !deduction.is_zero();
+        needed.give_up_at = None;
         return Some(deduction);
     }
 

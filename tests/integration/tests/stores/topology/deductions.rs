@@ -8,7 +8,7 @@ use redlock::Instant;
 use redlock_testkit::network::{Network, SentinelGroup};
 
 use super::succession::{kill_replicas, queries};
-use super::switchover::slow_sentinels;
+use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 fn with_longest_ttl(config: RedisConfig) -> Locks {
@@ -124,4 +124,28 @@ fn node_that_the_program_has_started_still_needs_a_new_proof() {
 
     let error = block_on(locks.lock("after").try_acquire()).unwrap_err().to_string();
     assert!(error.contains("may have been replaced"), "{error}");
+}
+
+/// A renewal waits for the replica for longer than its leeway, and only then needs a new proof.
+#[test]
+#[ignore = "second tier: needs real time"]
+fn hung_replica_fails_no_renewal() {
+    let group = slow_sentinels();
+    let locks = block_on(Locks::builder().redis(by_sentinels(&group)).init()).unwrap();
+    let acquire = |number: u32| {
+        std::thread::sleep(Duration::from_millis(100));
+        block_on(locks.lock(number.to_string()).takeover_delay(Duration::from_secs(20)).acquire()).unwrap()
+    };
+    let guards: Vec<_> = (0..20).map(acquire).collect();
+
+    for _ in 0..3 {
+        group.server(1).pause().unwrap();
+        let ends: Vec<_> = guards.iter().map(|guard| guard.valid_until()).collect();
+        eventually("all locks are renewed", || {
+            guards.iter().for_each(|guard| assert!(guard.renewal_error().is_none(), "{guard:?}"));
+            guards.iter().zip(&ends).all(|(guard, &end)| guard.valid_until() > end)
+        });
+        group.server(1).resume().unwrap();
+        await_replicas(group.server(0), 2);
+    }
 }

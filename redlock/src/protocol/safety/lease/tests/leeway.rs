@@ -40,6 +40,13 @@ fn round_within_a_ttl_of_the_renewal_limit_gives_up_nothing() {
 }
 
 #[test]
+fn lock_with_a_long_stop_margin_gives_up_nothing() {
+    let with_margin = |stop_margin| Terms { stop_margin, ..PLAIN };
+    assert_eq!(of_acquire(with_margin(5 * SECOND)), SPARE);
+    assert_eq!(of_acquire(with_margin(5 * SECOND + NANO)), Duration::ZERO);
+}
+
+#[test]
 fn minimum_hold_time_stays_covered() {
     let held_for = |seconds: u32| Terms { at_least: Some(seconds * SECOND), ..PLAIN };
     assert_eq!([6, 7, 10, 20].map(|seconds| of_acquire(held_for(seconds)).as_secs()), [4, 3, 0, 0]);
