@@ -42,32 +42,61 @@ fn migrating_slot_refuses_free_names_without_effect() {
     assert_eq!(cluster.master(1).lock_keys().unwrap(), [format!("redlock:{other}")]);
 }
 
-mod advised_write_pause_is_accepted {
+mod lock_survives_an_atomic_migration {
     use super::*;
 
     /// Follows the manual, which names the setting of Redis first, and then that of Valkey.
-    fn set_pause(kind: RedisKind, position: usize) {
+    fn set_advised_pause(server: &RedisServer, position: usize) {
         let page = include_str!("../../../../../redlock/src/manual/sentinel.md");
         let advice = page.lines().find(|line| line.contains("`cluster-node-timeout`")).unwrap();
         let names: Vec<_> = markdown::code(advice).collect();
-        let server = kind.options().start().unwrap();
-        let get = |name| server.command(&["CONFIG", "GET", name]).unwrap().texts()[1].parse::<u64>().unwrap();
 
-        let longer = get(names[2]) + 1_000;
-        server.command(&["CONFIG", "SET", names[position], &longer.to_string()]).unwrap();
+        let timeout =
+            server.command(&["CONFIG", "GET", names[2]]).unwrap().texts()[1].parse::<u64>().unwrap();
+        server.command(&["CONFIG", "SET", names[position], &(timeout + 1_000).to_string()]).unwrap();
+    }
 
-        assert_eq!(get(names[position]), longer);
+    /// `migrate` begins to move a slot from the first master to the second.
+    fn assert_survives(kind: RedisKind, position: usize, migrate: fn(&RedisCluster, &str)) {
+        let cluster = steady_cluster(RedisCluster::start_with(2, &kind.options()).unwrap());
+        cluster.masters().for_each(|master| set_advised_pause(master, position));
+        let name = &names(&cluster)[0];
+        let key = format!("redlock:{name}");
+        let holder = locks(of_cluster(&cluster));
+        let rival = locks(of_cluster(&cluster));
+        let guard = block_on(holder.lock(name).acquire()).unwrap();
+
+        migrate(&cluster, &cluster.slot(&key).unwrap().to_string());
+        eventually("the old master redirects", || {
+            cluster
+                .master(0)
+                .command(&["EXISTS", &key])
+                .is_err_and(|error| error.to_string().contains("MOVED"))
+        });
+
+        assert!(block_on(rival.lock(name).try_acquire()).unwrap().is_none());
+        block_on(guard.extend()).unwrap();
+        let token = guard.fencing_token();
+        block_on(guard.release()).unwrap();
+        assert!(block_on(rival.lock(name).acquire()).unwrap().fencing_token() > token);
     }
 
     #[test]
     #[ignore = "second tier: needs Redis 8.8"]
     fn on_redis_8_8() {
-        set_pause(RedisKind::Redis8_8, 0);
+        assert_survives(RedisKind::Redis8_8, 0, |cluster, slot| {
+            cluster.master(1).command(&["CLUSTER", "MIGRATION", "IMPORT", slot, slot]).unwrap();
+        });
     }
 
     #[test]
     #[ignore = "second tier: needs Valkey 9.1"]
     fn on_valkey_9_1() {
-        set_pause(RedisKind::Valkey9_1, 1);
+        assert_survives(RedisKind::Valkey9_1, 1, |cluster, slot| {
+            let target = cluster.master(1).command(&["CLUSTER", "MYID"]).unwrap();
+            let command =
+                ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.text().unwrap()];
+            cluster.master(0).command(&command).unwrap();
+        });
     }
 }
