@@ -231,19 +231,23 @@ fn every_scenario_and_safeguard_is_tested() {
     assert_eq!(killed, Protections::NAMES.iter().collect());
 }
 
-/// The safeguards that have neither a scenario in the first tier nor a seed, each with its
-/// scenario.
-const WITHOUT_SEED: [(&str, &str); 3] = [
-    ("settle_everywhere", "moved_slot"),
-    ("moved_name", "name_moves"),
-    ("max_ttl_lowered", "short_quarantine"),
+const TWO_HOLDERS: &str = "two clients believe that they hold the lock";
+
+/// The safeguards that have neither a scenario in the first tier nor a seed, each with its scenario
+/// and the harm that it prevents.
+const WITHOUT_SEED: [(&str, &str, &str); 3] = [
+    ("settle_everywhere", "moved_slot", "a request is taken for settled"),
+    ("moved_name", "name_moves", TWO_HOLDERS),
+    ("max_ttl_lowered", "short_quarantine", TWO_HOLDERS),
 ];
 
 /// These scenarios need a quiet machine to pass, but not to fail.
 #[test]
 fn safeguards_without_a_seed_are_missed() {
-    for (switch, scenario) in WITHOUT_SEED {
-        is_missed(scenario, switch);
+    for (switch, module, harm) in WITHOUT_SEED {
+        let finding = play(scenario(module), "process", Protections::without(switch).unwrap()).finding;
+
+        assert!(matches!(&finding, Finding::Bad(found) if found.starts_with(harm)), "{switch}: {finding:?}");
     }
 }
 
@@ -259,7 +263,7 @@ fn seeds_cover_the_safeguards_of_the_second_tier() {
 
     // Their tests are in `stores::topology`, `stores::connecting::moves` and
     // `simulation::guarded_nodes::max_ttl`.
-    assert_eq!(Vec::from_iter(unseeded), WITHOUT_SEED.map(|(switch, _)| switch));
+    assert_eq!(Vec::from_iter(unseeded), WITHOUT_SEED.map(|(switch, ..)| switch));
 }
 
 /// These seeds stand in for the scenarios that need real time. `seeds::mutants` shows that each
