@@ -11,6 +11,7 @@ mod entry_scripts;
 mod foreground;
 #[cfg(linux_side)] // Only that side reads `/proc`.
 mod hidden;
+mod late_grants;
 #[cfg(target_os = "linux")] // The fixture reads `/proc`, and compares with util-linux.
 mod like_flock;
 mod limits;

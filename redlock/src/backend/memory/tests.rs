@@ -209,3 +209,17 @@ fn watch_follows_extensions() {
     bench.clock.pass(TTL);
     at_once(watch);
 }
+
+#[test]
+fn sweep_keeps_a_held_lock_without_a_counter() {
+    let bench = bench();
+    assert_eq!(bench.acquire(A), granted());
+
+    let ttl = Ttl::new(TTL).unwrap();
+    for number in 0..MIN_SWEEP_RECORDS {
+        let request = AcquireRequest::new(name(&number.to_string()), B, ttl, bench.in_time());
+        at_once(bench.node.clone().acquire(request));
+    }
+
+    assert_eq!(bench.acquire(B), held(TTL));
+}

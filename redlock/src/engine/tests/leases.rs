@@ -250,3 +250,14 @@ fn two_suspect_holds_end_with_the_earlier_one() {
     assert_eq!(early.and(late), early);
     assert_eq!(late.and(early), early);
 }
+
+#[test]
+fn no_lease_opens_once_a_shutdown_has_begun() {
+    let fleet = Fleet::new(1);
+    let guard = fleet.acquire();
+
+    let mut shutdown = Box::pin(fleet.locks.shutdown(TTL));
+    fleet.assert_pending(&mut shutdown, MOMENT);
+
+    assert!(fleet.locks.client.open_leases.register(&guard.holds[0].lease, None).is_none());
+}

@@ -1,5 +1,5 @@
 use super::fixture::*;
-use crate::{AcquireError, BuildError, NodeChange, NodeSetChange, NodeSetError, Progress, Ttl};
+use crate::{AcquireError, BuildError, FencingToken, NodeChange, NodeSetChange, NodeSetError, Progress, Ttl};
 
 const DELAY: Duration = Duration::from_secs(600);
 
@@ -136,4 +136,18 @@ fn long_key_has_no_spare_node_until_its_holder_restores_it() {
 
     fleet.time.advance(TTL);
     assert_eq!(fleet.run(fleet.locks.lock_without_spare_node()).unwrap(), None);
+}
+
+#[test]
+fn forcing_one_token_spares_the_minority_of_another_owner() {
+    let fleet = Fleet::new(3);
+    leave_long_keys(&fleet);
+    fleet.stores[1..3].iter().for_each(|store| store.evict(&name()));
+    let owner = fleet.key(0).owner;
+
+    let other_token = FencingToken::new(HIGH_TOKEN).unwrap();
+    assert!(fleet.run(fleet.locks.force_revoke_token(NAME, other_token)).unwrap().is_none());
+
+    assert!(owner.is_some());
+    assert_eq!(fleet.key(0).owner, owner);
 }

@@ -133,3 +133,18 @@ fn is_date_error(error: &CertificateError) -> bool {
 fn is_name_error(error: &CertificateError) -> bool {
     matches!(error, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reported_name_counts_only_for_its_own_address() {
+        let [first, second] = [1, 2].map(|host| IpAddr::from([127, 0, 0, host]));
+        let aliases = Aliases::new(Vec::new());
+
+        aliases.set_reported(vec![(first, "first.test".to_owned()), (second, "second.test".to_owned())]);
+
+        assert_eq!(aliases.of_server(first), [ServerName::try_from("first.test").unwrap()]);
+    }
+}

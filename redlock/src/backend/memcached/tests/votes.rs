@@ -1,5 +1,6 @@
 use super::fixture::*;
 use crate::backend::memcached::ends::Write;
+use crate::backend::memcached::vote;
 use crate::env::lock;
 
 /// Every kind of vote that succeeds when undisturbed, and whether the owner holds the lock
@@ -364,4 +365,16 @@ async fn end_of_a_tombstone_is_not_remembered() {
     let process = fixture.shard().session().unwrap().process;
     let write = Write { process, owner: OWNER.tombstone(), cas: fixture.item(LOCK).unwrap().cas };
     assert_eq!(fixture.shard().ends().of(&write), None);
+}
+
+#[tokio::test]
+async fn unsent_command_hides_no_earlier_write() {
+    let fixture = Fixture::admitted().await;
+    let mut vote = vote::Vote::new(fixture.shard(), &name(), OWNER).unwrap();
+    let (is_added, _) = vote.add(START_SECONDS + 5).await.unwrap();
+    assert!(is_added);
+
+    fixture.reconnect().await;
+
+    assert_eq!(vote.free().await.unwrap_err().effect, Effect::Unknown);
 }

@@ -266,3 +266,17 @@ async fn idle_client_learns_of_a_new_member_before_the_old_one_leaves() {
     eventually(|| node.state.masters().len() == 1).await;
     assert_eq!(node.state.quarantine.left(), None);
 }
+
+#[tokio::test]
+async fn grant_does_not_count_if_a_quarantine_began_meanwhile() {
+    let member = single().await;
+    let node = start(&[&member], ManualEnv::new());
+    Arc::clone(&node).probe().await.unwrap();
+
+    let mut vote = Arc::clone(&node).acquire(AcquireRequest::new(name(), OWNER, TTL, START));
+    assert!(futures::poll!(&mut vote).is_pending());
+    node.state.quarantine.begin();
+
+    let error = in_time(vote).await.unwrap_err();
+    assert_eq!((error.cause, error.effect), (Cause::Quarantined, Effect::Unknown));
+}

@@ -3,6 +3,7 @@
 use redlock::node::{Effect, NodeErrorKind};
 use redlock_testkit::network::{Direction, Network};
 
+use super::delayed::{Delayed, SET_DATA};
 use super::*;
 
 #[test]
@@ -57,4 +58,19 @@ fn renewed_lock_outlasts_the_session_timeout() {
         assert!(is_granted(&extend(&steady, "s", 1, 2_000)));
         std::thread::sleep(millis(50));
     }
+}
+
+#[test]
+fn broken_connection_leaves_the_effect_unknown() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let delayed = Delayed::connect(&ensemble, SET_DATA);
+    // Only the counter of a used name is written with that operation.
+    let earlier = connected(config(&ensemble, "app"));
+    counter(acquire(&earlier, "job", 1, 50_000));
+    release(&earlier, "job", 1);
+
+    let vote = delayed.overtaken(|node| acquire(node, "job", 2, 50_000), || ensemble.member(0).kill());
+
+    let error = vote.unwrap_err();
+    assert_eq!((error.kind, error.effect), (NodeErrorKind::Disconnected, Effect::Unknown), "{error}");
 }
