@@ -81,6 +81,10 @@ def main() -> None:
     if options.check:
         return
 
+    for mutant in [mutant for mutant in selected if "as_root" in mutant.caught_by and os.geteuid() != 0]:
+        print(f"SKIPPED {mutant.name}: its test needs root")
+        selected.remove(mutant)
+
     tests = [test for mutant in selected for test in [mutant.caught_by, *mutant.likely_tests] if test]
     folder = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve() / "mutation/fixed"
     build = Build(folder, mutants, {test.split()[0] for test in tests})

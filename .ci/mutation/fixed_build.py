@@ -75,10 +75,17 @@ class Build:
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(MAX_SECONDS)
             finally:
-                # A test that fails or hangs can leave servers behind.
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
+                process.kill()
+                kill_processes_with(f"MUTANTS_REACHED={reached}")
             return Run(process.wait() == 0, time.monotonic() - started, frozenset(os.listdir(reached)))
+
+
+def kill_processes_with(variable: str) -> None:
+    """Ends what one test has started. A mutant can leave processes behind in any group."""
+    for environment in Path("/proc").glob("[0-9]*/environ"):
+        with suppress(OSError):
+            if variable.encode() in environment.read_bytes().split(b"\0"):
+                os.kill(int(environment.parent.name), signal.SIGKILL)
 
 
 def copy_repository(copy: Path, mutants: list[Mutant]) -> None:

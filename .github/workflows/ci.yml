@@ -68,6 +68,7 @@ jobs:
           - { name: Network faults, steps: network }
           - { name: Simulation, steps: simulation }
           - { name: Mutation, steps: mutation }
+          - { name: Fixed mutants, steps: fixed_mutants }
           - { name: Fuzzing, steps: fuzz }
           - { name: systemd, steps: systemd }
           - { name: Kubernetes, steps: kubernetes }
