@@ -48,7 +48,7 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
 /// Whether the ACL certainly forbids `SCAN`. Only Redis 7 and later can tell without trying it.
 ///
 /// Periods are listed without an operator's request, so this keeps a refusal out of the `ACL LOG`.
-/// A list of locks saves that round trip, unless the latest test has found a refusal.
+/// A list of locks saves that round trip, unless a test is under way or has found a refusal.
 async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> bool {
     if acl::is_expected("+scan", &node.state.config) || !is_at_least(&session.server.compatible, (7, 0)) {
         return false;
@@ -56,11 +56,11 @@ async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> 
 
     let test = || preflight::is_denied(&node.state, session, vec!["SCAN".into(), "0".into()]);
     if matches!(listed, Listed::Locks) {
-        let was_denied = *session.is_scan_denied.lock().await;
-        return was_denied && test().await;
+        let may_be_denied = session.is_scan_denied.try_lock().map_or(true, |is_denied| *is_denied);
+        return may_be_denied && test().await;
     }
 
-    // The start of a job needs its refusal within one round trip, so it waits for no other test.
+    // Never wait for another caller's test, because its future may not be polled meanwhile.
     let latest = session.is_scan_denied.try_lock();
     let is_denied = test().await;
     if let Ok(mut latest) = latest {
