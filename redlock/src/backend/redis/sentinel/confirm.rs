@@ -524,8 +524,8 @@ mod tests {
         let state = sentinel_state(&node);
         let CheckedMaster { connection, position, is_isolated } = check(&state, TEST_TIMEOUT).await.unwrap();
 
-        let checked = CheckedGrant { grant: held_grant(&earlier), position, is_isolated };
-        assert_eq!(conclude(&state, &connection, &checked), Some(Err(ended())));
+        let mut checked = CheckedGrant { grant: held_grant(&earlier), position, is_isolated };
+        assert_eq!(conclude(&state, &connection, &mut checked), Some(Err(ended())));
     }
 
     #[tokio::test]
