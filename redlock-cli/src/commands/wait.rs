@@ -146,7 +146,7 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
 
     // Copy the records, because the client that has admitted a node may have exited before it
     // could. The search scans all keys too, so both share their round trips. The copy goes first,
-    // because its test of the permission also keeps the search out of the server's `ACL LOG`.
+    // because its test of the permission also keeps the search out of the `ACL LOG` of Redis 7.
     let (copied, found) = tokio::join!(biased; client.copy_periods(), client.lock_without_spare_node());
     match copied {
         Ok(()) => await_long_locks(client, found, started, limit).await,
@@ -158,7 +158,12 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
                      maxExpiration, grant this user +scan",
                 );
             }
-            Ok(())
+
+            // The nodes that could be searched may still have shown a lock in danger.
+            if !matches!(found, Ok(Some(_))) {
+                return Ok(());
+            }
+            await_long_locks(client, found, started, limit).await
         }
         Err(error) => Err(periods::not_copied(&error)),
     }

@@ -155,6 +155,18 @@ fn rolling_restart_stops_before_it_frees_a_dead_holders_lock() {
     waiting.finish().exits(0);
 }
 
+#[test]
+fn wait_reports_a_lock_in_danger_although_periods_cannot_be_listed() {
+    let (fleet, urls) = start();
+    leave_on_all(&fleet, &urls);
+    fleet.server(0).command(&["DEL", "redlock:a"]).unwrap();
+    for (index, permission) in ["-scan", "-scan", "+scan"].into_iter().enumerate() {
+        fleet.server(index).command(&["ACL", "SETUSER", "locker", permission]).unwrap();
+    }
+
+    finish(quick(&urls, &["wait", "--timeout", "0"])).exits(69).reports("only some nodes have the lock a");
+}
+
 /// Takes five minutes off the lock `a`, as a step of the servers' clocks does.
 fn step_clocks(fleet: &RedisFleet) {
     for server in fleet.iter() {

@@ -59,7 +59,7 @@ impl Watcher {
             None => {
                 let is_guessed = self.reads_max_ttl && self.have_no_markers().await?;
 
-                // A new client knows nothing older than this check, so both can run side by side.
+                // A client that starts now has no outdated markers, so the check can run during its start.
                 early_check.spawn(check_anew(self.builder.clone()));
                 let built = tokio::select! {
                     biased;
