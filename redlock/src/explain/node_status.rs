@@ -4,10 +4,9 @@
 //! renews locks. A server can also get an unsafe setting after it was vetted. The checks also warn of
 //! outages that are still ahead, such as an expiring certificate.
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
 use super::preflight::{self, Outlook, Report};
-use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
 use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode};

@@ -8,9 +8,8 @@ mod restart;
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 
-use crate::compact::join_all;
 use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode};
 use crate::engine::fleet::voting::vetting::{Preflight, Reviewer};
 use crate::engine::fleet::{CheckState, Driver};

@@ -53,6 +53,8 @@ pub struct Examination {
 pub(crate) struct LockDurations {
     /// The default TTL.
     pub(crate) ttl: Ttl,
+    /// The [leeway](super::AcquireRequest::leeway) of a lock with that TTL.
+    pub(crate) leeway: Duration,
     /// The minimum time for which a new server grants nothing. Zero without the restart guard.
     pub(crate) quarantine: Duration,
 }

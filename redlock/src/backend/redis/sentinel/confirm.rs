@@ -23,8 +23,6 @@ use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
 use crate::node::{Cause, Effect, ExtendRequest, Grant, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
-use crate::protocol::DriftFactor;
-use crate::protocol::renewal_pace::spare_validity;
 use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
 
 /// The shortest timeout of a check.
@@ -222,13 +220,13 @@ impl CheckQueue {
     }
 }
 
-/// Confirms the master's writes so far as if they were a renewal with this TTL.
+/// Confirms the master's writes so far as if they were a renewal with this TTL and leeway.
 pub(super) async fn confirm_as_renewal(
     state: &SentinelState,
     session: &Session,
     ttl: Ttl,
+    leeway: Duration,
 ) -> Result<(), Fault> {
-    let leeway = spare_validity(ttl, DriftFactor::DEFAULT);
     let proof = NeededProof::of(state, session, ttl.get(), leeway, proof_timeout(state, Duration::ZERO));
     confirm(state, session, Write::Renewal, ttl.get(), proof).await
 }

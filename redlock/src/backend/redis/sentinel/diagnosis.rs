@@ -10,16 +10,15 @@ use super::{SentinelState, acks, confirm, suspects};
 use crate::backend::examine::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::Session;
-use crate::id::Ttl;
-use crate::node::{Cause, Code, Diagnosis, Finding};
+use crate::node::{Cause, Code, Diagnosis, Finding, LockDurations};
 
 pub(super) fn diagnosis(state: &Arc<SentinelState>) -> Diagnosis {
     on_io_thread(&state.node.env, state, |state, locks| {
-        Box::pin(async move { diagnose(&state, locks.ttl).await })
+        Box::pin(async move { diagnose(&state, locks).await })
     })
 }
 
-async fn diagnose(state: &SentinelState, ttl: Ttl) -> Vec<Finding> {
+async fn diagnose(state: &SentinelState, locks: LockDurations) -> Vec<Finding> {
     let Some(session) = state.node.session() else {
         return vec![Finding::unreadable("the state of the replicas", "the connection has ended")];
     };
@@ -29,7 +28,7 @@ async fn diagnose(state: &SentinelState, ttl: Ttl) -> Vec<Finding> {
         // Requesting acknowledgements also advances the replication stream, so even the replicas of
         // an idle master have something to acknowledge.
         request_acks(state, &session).await;
-        confirm::confirm_as_renewal(state, &session, ttl).await
+        confirm::confirm_as_renewal(state, &session, locks.ttl, locks.leeway).await
     };
     // Query the sentinels too, so that a warning is recorded for any that refuses to list the
     // replicas.

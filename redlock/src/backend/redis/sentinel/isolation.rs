@@ -169,7 +169,7 @@ impl FailoverTiming<'_> {
     }
 
     fn describe_rule(&self, down_after: Duration) -> String {
-        let LockDurations { ttl, quarantine } = self.locks;
+        let LockDurations { ttl, quarantine, .. } = self.locks;
         let quarantine = if quarantine.is_zero() {
             String::new()
         } else {

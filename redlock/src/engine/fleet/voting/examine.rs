@@ -14,6 +14,7 @@ use crate::node::{
     Cause, Code, Detail, Durability, Examination, Finding, Identity, LockDurations, MemoryStatus, Node,
     NodeError, NodeErrorKind, NodeFuture, Severity,
 };
+use crate::protocol::renewal_pace::spare_validity;
 use crate::protocol::safety::assess::{Facts, Fitness, Hazard, Rules, assess};
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -56,7 +57,7 @@ impl Criteria {
 
     pub(crate) fn lock_durations(&self) -> LockDurations {
         let quarantine = if self.restart_guard { self.max_ttl.get() } else { Duration::ZERO };
-        LockDurations { ttl: self.ttl, quarantine }
+        LockDurations { ttl: self.ttl, leeway: spare_validity(self.ttl, self.drift), quarantine }
     }
 
     /// How long any client's lock can outlast its last renewal.
