@@ -117,7 +117,7 @@ fn renewal_on_an_isolated_master_gains_only_what_its_proof_covers() {
 #[test]
 fn node_that_the_program_has_started_still_needs_a_new_proof() {
     let group = slow_sentinels();
-    let node = RedisNode::start(by_sentinels(&group), real_env().unwrap(), Protections::default()).unwrap();
+    let node = start(by_sentinels(&group).restart_guard(true));
     let locks = block_on(patient().node(node).ttl(LONG).max_ttl(LONG).init()).unwrap();
     drop(block_on(locks.lock("before").acquire()).unwrap());
     isolate(&group, LONG);
