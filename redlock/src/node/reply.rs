@@ -27,8 +27,9 @@ pub struct Grant {
     pub(crate) process: Option<Incarnation>,
     /// For a reader's extension: whether the node knows that a writer has stored `counter`.
     pub(crate) is_writers_counter: bool,
-    /// The time to take off the validity, because the node can vouch for only the rest.
-    pub(crate) deduction: Duration,
+    /// The time to take off the validity, because the node can vouch for only the rest. It is in
+    /// nanoseconds, which take half the space of a `Duration` in each reply.
+    pub(crate) deduction: u64,
 }
 
 impl Grant {

@@ -21,7 +21,7 @@ use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::backend::settings::endpoint::Endpoint;
 use crate::env::lock;
-use crate::id::{Instant, Ttl};
+use crate::id::{Instant, Ttl, nanos};
 use crate::node::{Cause, Effect, ExtendRequest, Grant, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
 use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
 
@@ -162,7 +162,7 @@ fn proof_timeout(state: &SentinelState, timeout: Duration) -> Duration {
 
 fn deduct(reply: Reply, deduction: Duration) -> Reply {
     match reply {
-        Reply::Granted(grant) => Reply::Granted(Grant { deduction, ..grant }),
+        Reply::Granted(grant) => Reply::Granted(Grant { deduction: nanos(deduction), ..grant }),
         Reply::Refused(_) => reply,
     }
 }

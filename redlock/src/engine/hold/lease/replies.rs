@@ -218,5 +218,5 @@ fn has_writers_counter(reply: Validated<&Reply>) -> bool {
 /// The time that a grant takes off the validity.
 fn deduction_of(reply: Validated<&Reply>) -> Duration {
     let Reply::Granted(grant) = reply.get() else { return Duration::ZERO };
-    grant.deduction
+    Duration::from_nanos(grant.deduction)
 }
