@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use std::path::Path;
 
 use redlock::Protections;
-use redlock_simulation::{ON_REAL_SERVERS, simulation};
+use redlock_simulation::simulation;
 
 use crate::scenarios;
 
@@ -37,13 +37,9 @@ impl Mutant {
 }
 
 fn failing_seed(safeguard: &'static str, without: Protections, seeds: u64) -> Option<u64> {
-    if ON_REAL_SERVERS.contains(&safeguard) {
-        return None;
-    }
+    let known = simulation::known_seed(safeguard)?;
 
-    // The known seed saves the search, unless it is outdated.
-    let (seed, _) =
-        simulation::known_violation(safeguard).or_else(|| simulation::first_violation(without, seeds))?;
+    let (seed, _) = known.violation().or_else(|| simulation::first_violation(without, seeds))?;
     Some(seed)
 }
 

@@ -73,6 +73,11 @@ pub struct Scenario {
     pub kills: &'static [&'static str],
     /// The required kind of fleet, if any.
     pub on: Option<&'static str>,
+    /// Whether a step must end before a lock expires or a node times out. Such a scenario needs a
+    /// quiet machine, so its tests are in the second tier.
+    pub needs_real_time: bool,
+    /// Whether its tests include one on Docker containers.
+    pub suits_containers: bool,
     nodes: usize,
     /// The TTL of the locks, which is also `maxExpiration`.
     ttl: Duration,
@@ -95,6 +100,8 @@ const fn scenario(name: &'static str, play: fn(&Fixture) -> Result) -> Scenario 
         source: "",
         kills: &[],
         on: None,
+        needs_real_time: false,
+        suits_containers: true,
         nodes: 3,
         ttl: Duration::from_secs(4),
         play: Play::OnFixture(play),
@@ -109,6 +116,8 @@ const fn standalone(name: &'static str, play: fn(Protections) -> Result) -> Scen
         source: "",
         kills: &[],
         on: Some("its own"),
+        needs_real_time: false,
+        suits_containers: false,
         nodes: 0,
         ttl: Duration::ZERO,
         play: Play::Standalone(play),
@@ -129,7 +138,16 @@ impl Scenario {
     }
 
     const fn on(self, kind: &'static str) -> Self {
-        Self { on: Some(kind), ..self }
+        Self { on: Some(kind), ..self.not_in_containers() }
+    }
+
+    /// For a fault that containers lack, or to which they add nothing.
+    const fn not_in_containers(self) -> Self {
+        Self { suits_containers: false, ..self }
+    }
+
+    const fn needs_real_time(self) -> Self {
+        Self { needs_real_time: true, ..self }
     }
 
     const fn nodes(self, nodes: usize) -> Self {

@@ -65,7 +65,7 @@ mod watched;
 mod workload;
 mod world;
 
-pub use known_seeds::{known_seed, known_violation};
+pub use known_seeds::{KNOWN_SEEDS, KnownSeed, known_seed};
 pub use many::{
     Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in, seeds_with, violation_of,
 };

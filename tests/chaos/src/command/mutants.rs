@@ -5,7 +5,7 @@ use std::{env, fs};
 
 use clap::Args;
 use redlock::Protections;
-use redlock_simulation::ON_REAL_SERVERS;
+use redlock_simulation::simulation::known_seed;
 use redlock_testkit::marked::Marks;
 
 use crate::command::TestResult;
@@ -30,7 +30,7 @@ pub(crate) fn run(options: &Options) -> TestResult {
 
     let mut mutants = Vec::new();
     for safeguard in Protections::NAMES.iter() {
-        if options.fast && ON_REAL_SERVERS.contains(safeguard) {
+        if options.fast && known_seed(safeguard).is_none() {
             continue;
         }
         if let Some(mutant) = Mutant::try_out(safeguard, options.seeds, program.as_deref()) {

@@ -22,12 +22,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("Kleppmann 2016")
         .patient()
-        .kills(&["clock_guard"]),
+        .kills(&["clock_guard"])
+        .not_in_containers(),
     scenario("clocks-jump-together", clocks_jump_together)
         .about("one wrong time source advances all clocks, and the lock expires early on every node")
         .source("Kleppmann 2016")
         .patient()
-        .kills(&["own_clock"]),
+        .kills(&["own_clock"])
+        .not_in_containers(),
     scenario("fast-nodes", fast_nodes)
         .about(
             "a holder believes in its lock for its whole TTL, \
@@ -35,7 +37,9 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("Redis' own page (the drift); redsync, pottery and Redisson, which allow for none")
         .ttl(3_000)
-        .kills(&["drift_allowance"]),
+        .kills(&["drift_allowance"])
+        .not_in_containers()
+        .needs_real_time(),
     scenario("memcached-clock-jump", memcached_clock_jump)
         .about("the machine's wall clock is set ahead, and locks end by it")
         .source("Kleppmann 2016; memcached counts by a monotonic clock")
@@ -46,7 +50,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("our own experiments: with relative exptimes two holders in 5 of 5 tries")
         .on("memcached")
         .nodes(1)
-        .kills(&["stale_deadline"]),
+        .kills(&["stale_deadline"])
+        .needs_real_time(),
 ];
 
 fn clock_jump(fixture: &Fixture) -> Result {

@@ -24,32 +24,38 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a leader dies, and the next one starts before the takeover delay has passed")
         .source("Chubby's and Consul's lock-delay")
         .ttl(2_000)
-        .kills(&["takeover_delay"]),
+        .kills(&["takeover_delay"])
+        .needs_real_time(),
     scenario("zookeeper-candidate-killed", leader_killed)
         .about("a leader dies, and the next one starts before the takeover delay has passed")
         .source("Chubby's and Consul's lock-delay")
         .on("zookeeper")
-        .ttl(2_000),
+        .ttl(2_000)
+        .needs_real_time(),
     scenario("leader-cut-off", leader_cut_off)
         .about("a leader that no node answers any more works on while the next one leads")
         .source("Kubernetes; Chubby (sessions in jeopardy)")
         .ttl(1_000)
-        .kills(&["stop_in_time"]),
+        .kills(&["stop_in_time"])
+        .needs_real_time(),
     scenario("leader-steps-down", leader_steps_down)
         .about("a leader that steps down resigns first and ends its work later, beside the next leader's")
         .source("client-go's release on cancel (the work may go on behind it)")
         .ttl(1_000)
-        .kills(&["await_work"]),
+        .kills(&["await_work"])
+        .needs_real_time(),
     scenario("leader-kept", leader_kept)
         .about("two of five nodes die, and the leader changes, or there is none")
         .source("elections on one server, or on one with a replica")
         .nodes(5)
-        .ttl(2_000),
+        .ttl(2_000)
+        .needs_real_time(),
     scenario("phantom-win", phantom_win)
         .about("a campaign returns a leadership that has ended already")
         .source("callbacks of elections that do not look at the time again")
         .ttl(300)
-        .kills(&["campaign_recheck"]),
+        .kills(&["campaign_recheck"])
+        .needs_real_time(),
 ];
 
 fn leader_killed(fixture: &Fixture) -> Result {

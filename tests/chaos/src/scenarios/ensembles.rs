@@ -21,22 +21,26 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("the member that leads crashes, and every lock is lost with it")
         .source("clients that stay with one member; an election takes a moment")
         .on("etcd")
-        .ttl(ELECTION_TTL_MILLIS),
+        .ttl(ELECTION_TTL_MILLIS)
+        .needs_real_time(),
     scenario("etcd-leader-stopped", leader_stopped)
         .about("a paused leader misses the election of its successor, and confirms a lock that is lost")
         .source("etcd (a leader of old answers keep-alives); Jepsen's analysis of etcd 3.4.3")
         .on("etcd")
-        .ttl(2_000),
+        .ttl(2_000)
+        .needs_real_time(),
     scenario("etcd-leader-returns", leader_returns)
         .about("a paused leader resumes, and revokes leases that the other members have renewed")
         .source("etcd (3.4 and 3.5 before the end of 2023)")
         .on("etcd")
-        .ttl(6_000),
+        .ttl(6_000)
+        .needs_real_time(),
     scenario("etcd-cut-off", cut_off)
         .about("a client that is cut off treats its lock as valid while another client holds it")
         .source("Kubernetes; etcd")
         .on("etcd")
-        .ttl(2_000),
+        .ttl(2_000)
+        .needs_real_time(),
     scenario("etcd-revoked", revoked)
         .about(
             "an operator revokes the lease of a lock, \
@@ -44,24 +48,28 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("etcd: a session that ended and a lock that goes on")
         .on("etcd")
-        .kills(&["lost_on_majority", "restore_new_only"]),
+        .kills(&["lost_on_majority", "restore_new_only"])
+        .needs_real_time(),
     scenario("zookeeper-leader-killed", leader_killed)
         .about("the member that leads crashes, and every lock is lost with it")
         .source("clients that stay with one member; an election takes a moment")
         .on("zookeeper")
-        .ttl(ELECTION_TTL_MILLIS),
+        .ttl(ELECTION_TTL_MILLIS)
+        .needs_real_time(),
     scenario("zookeeper-stopped", stopped)
         .about("paused members expire a session when they resume, before its lock's validity ends")
         .source(
             "the documentation of ZooKeeper's sessions: members pass signs of life on twice a tick, \
              not at once",
         )
-        .on("zookeeper"),
+        .on("zookeeper")
+        .needs_real_time(),
     scenario("zookeeper-cut-off", cut_off)
         .about("a client that is cut off treats its lock as valid while another client holds it")
         .source("Curator: a client that is cut off is not told that its session is over")
         .on("zookeeper")
-        .ttl(2_000),
+        .ttl(2_000)
+        .needs_real_time(),
 ];
 
 /// The holder must keep its lock, and other clients must be refused.

@@ -23,7 +23,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source(SOURCE)
         .nodes(6)
         .patient()
-        .kills(&["judged_votes"]),
+        .kills(&["judged_votes"])
+        .not_in_containers(),
     scenario("mixed-list", mixed_list)
         .about(
             "most of a list leads to another fleet, the right server replies late, \
@@ -32,24 +33,28 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source(SOURCE)
         .nodes(6)
         .patient()
-        .kills(&["mixed_list"]),
+        .kills(&["mixed_list"])
+        .not_in_containers(),
     scenario("stray-member", stray_member)
         .about("one empty member is made a fleet of its own, and no client starts on the healthy majority")
         .source(SOURCE)
         .patient()
-        .kills(&["stray_member"]),
+        .kills(&["stray_member"])
+        .not_in_containers(),
     scenario("blue-green", blue_green)
         .about("all addresses move to a prepared fleet, which grants a held lock to a running client")
         .source(SOURCE)
         .nodes(6)
         .patient()
-        .kills(&["fleet_wait"]),
+        .kills(&["fleet_wait"])
+        .not_in_containers(),
     scenario("blue-green-tokens", blue_green_tokens)
         .about("all addresses move to a fleet with lower counters, and a running client gets a lower token")
         .source(SOURCE)
         .nodes(6)
         .ttl(2_000)
-        .kills(&["fleet_floor"]),
+        .kills(&["fleet_floor"])
+        .not_in_containers(),
     scenario("init-beside-holder", init_beside_holder)
         .about(
             "init runs on empty nodes, another client has the lock for a moment, \
@@ -57,17 +62,20 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source(SOURCE)
         .patient()
-        .kills(&["lease_fleet"]),
+        .kills(&["lease_fleet"])
+        .not_in_containers(),
     scenario("init-before-renewal", init_before_renewal)
         .about("a majority loses a lock, and init ends its quarantine before the holder's next renewal")
         .source(SOURCE)
         .patient()
-        .kills(&["prompt_restore"]),
+        .kills(&["prompt_restore"])
+        .not_in_containers(),
     scenario("eviction-returns", eviction_returns)
         .about("servers restart with a policy that evicts locks, and running clients still count their votes")
         .source(SOURCE)
         .patient()
-        .kills(&["process_check"]),
+        .kills(&["process_check"])
+        .not_in_containers(),
 ];
 
 /// The servers of two separate fleets.

@@ -28,7 +28,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("the tasks of one process keep handing a lock over, and another process starves")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
         .ttl(3_000)
-        .kills(&["handoff_bound"]),
+        .kills(&["handoff_bound"])
+        .needs_real_time(),
     scenario("forgotten-span", forgotten_span)
         .about(
             "nodes lose their counters under a lock that is handed on later, \

@@ -47,7 +47,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a holder is notified of a loss only after its validity, and has no time to stop")
         .source("DistributedLock (seconds late); RedLock.net, Redisson (never)")
         .ttl(1_000)
-        .kills(&["lost_ahead"]),
+        .kills(&["lost_ahead"])
+        .needs_real_time(),
     scenario("failed-extension", failed_extension)
         .about("one extension that fails deletes the lock on all nodes, long before its time is over")
         .source("rslock")

@@ -18,19 +18,27 @@ const SOURCE: &str = "docs/internals/protocol.md: membership";
 const EDITED: &str = "one address is edited by hand, and the majorities of the two lists share no node";
 
 pub(super) const SCENARIOS: &[Scenario] = &[
-    scenario("edited-list", edited_list).about(EDITED).source(SOURCE).nodes(4).ttl(1_000).kills(&["roster"]),
+    scenario("edited-list", edited_list)
+        .about(EDITED)
+        .source(SOURCE)
+        .nodes(4)
+        .ttl(1_000)
+        .kills(&["roster"])
+        .needs_real_time(),
     scenario("memcached-edited-list", edited_list)
         .about(EDITED)
         .source(SOURCE)
         .on("memcached")
         .nodes(4)
         .ttl(1_000)
-        .kills(&["roster"]),
+        .kills(&["roster"])
+        .needs_real_time(),
     scenario("address-moves-to-member", address_moves_to_member)
         .about("the address of one node leads to another member, which then is a majority alone")
         .source(SOURCE)
         .ttl(2_000)
-        .kills(&["distinct_servers"]),
+        .kills(&["distinct_servers"])
+        .needs_real_time(),
     scenario("server-returns", server_returns)
         .about(
             "an address leads to a new server and back, \
@@ -39,19 +47,23 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source(SOURCE)
         .nodes(4)
         .ttl(2_000)
-        .kills(&["returned_server"]),
+        .kills(&["returned_server"])
+        .needs_real_time(),
     scenario("name-moves", name_moves)
         .about("a host name moves, its holder renews on the old server, and the new one grants the lock")
         .source("any client that resolves a name only when it connects")
         .nodes(2)
         .ttl(3_000)
-        .kills(&["moved_name"]),
+        .kills(&["moved_name"])
+        .not_in_containers()
+        .needs_real_time(),
     scenario("two-plans", two_plans)
         .about("a node is added, another operator adds another one, and two lists get one number")
         .source(SOURCE)
         .nodes(4)
         .ttl(1_000)
-        .kills(&["node_set_plan"]),
+        .kills(&["node_set_plan"])
+        .needs_real_time(),
     scenario("restart-during-change", restart_during_change)
         .about(
             "one of two nodes restarts while the node set changes, and waits for the removed node for ever",
@@ -63,7 +75,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a query with the old list says that nobody holds what a client with the new list holds")
         .source(SOURCE)
         .ttl(2_000)
-        .kills(&["query_sets"]),
+        .kills(&["query_sets"])
+        .needs_real_time(),
     scenario("period-of-other-prefix", period_of_other_prefix)
         .about(
             "a change of the node set drops the periods of a program with another prefix, \
@@ -72,7 +85,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source(SOURCE)
         .nodes(2)
         .ttl(1_000)
-        .kills(&["copy_all_periods"]),
+        .kills(&["copy_all_periods"])
+        .needs_real_time(),
 ];
 
 const THREE: &[usize] = &[0, 1, 2];

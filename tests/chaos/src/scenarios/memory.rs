@@ -27,22 +27,27 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         // The lock must outlast two changes of the marker on a busy machine. Each loads all
         // scripts.
         .ttl(10_000)
-        .kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
+        .kills(&["marker_check", "quarantine", "quarantine_from_marker"])
+        .needs_real_time(),
     scenario("power-loss", power_loss)
         .about("nodes lose the last second of their AOF, and grant a held lock")
         .source("Redis' own page (fsync always, or delayed restarts); Kleppmann 2016")
         .ttl(10_000)
-        .kills(&["quarantine"]),
+        .kills(&["quarantine"])
+        .not_in_containers()
+        .needs_real_time(),
     scenario("promotion", promotion)
         .about("a replica that lags takes a node's place, and grants what its master had granted")
         .source("Redis' own page (asynchronous replication); Kleppmann 2016")
         .patient()
-        .kills(&["quarantine"]),
+        .kills(&["quarantine"])
+        .not_in_containers(),
     scenario("rolling-restart", rolling_restart)
         .about("a rolling restart loses a held lock, because renewals do not restore its keys")
         .source("redsync")
         .ttl(2_000)
-        .kills(&["restore"]),
+        .kills(&["restore"])
+        .needs_real_time(),
     scenario("restart-beside-dead-node", restart_beside_dead_node)
         .about(
             "with one node dead, the restart of another one blocks all locks permanently, \
@@ -59,7 +64,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             "replicas that are attached and removed stop all locks, because that looks like a loss of data",
         )
         .source("clients that treat a new master_replid as a loss of data")
-        .patient(),
+        .patient()
+        .not_in_containers(),
     scenario("full-memory", full_memory)
         .about("full nodes make the lock look busy, or stay excluded after they have recovered")
         .source("Redis' documentation of maxmemory and noeviction")
@@ -76,14 +82,17 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("docs/operations.md: restarts and upgrades")
         .ttl(1_000)
-        .kills(&["max_ttl_lowered"]),
+        .kills(&["max_ttl_lowered"])
+        .not_in_containers()
+        .needs_real_time(),
     scenario("memcached-restarted", memcached_restarted)
         .about("three of five servers restart empty, and grant a held lock")
         .source("memcached's own documentation (a cache, nothing more); due, which keeps locks on one")
         .on("memcached")
         .nodes(5)
         .ttl(3_000)
-        .kills(&["quarantine"]),
+        .kills(&["quarantine"])
+        .needs_real_time(),
     scenario("memcached-flushed", memcached_flushed)
         .about("servers grant a held lock after flush_all")
         .source("operators who clear a cache that contains locks")

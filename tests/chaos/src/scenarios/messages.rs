@@ -26,16 +26,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("Kleppmann 2016 and antirez' answer (read the clock again); node-redlock and Redisson do not")
         .ttl(3_000)
-        .kills(&["validity_check"]),
+        .kills(&["validity_check"])
+        .needs_real_time(),
     scenario("late-extension", late_extension)
         .about("a lost lock becomes valid again when the replies to its renewal arrive late")
         .source("pottery (an extension skips the check of the validity)")
         .ttl(900)
-        .kills(&["extend_in_time"]),
+        .kills(&["extend_in_time"])
+        .needs_real_time(),
     scenario("delayed-request", delayed_request)
         .about("paused nodes execute the request of a dead client, which blocks the lock")
         .source("Kleppmann 2016 (delayed packets); a stopped server runs what its kernel has queued up")
-        .kills(&["stale_deadline"]),
+        .kills(&["stale_deadline"])
+        .needs_real_time(),
     scenario("late-release", late_release)
         .about("the late release of one holder deletes the lock of the next, and a third one gets in")
         .source("Redis' own page (compare and delete); due, whose token is the locker's")
@@ -48,7 +51,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("due and others, which draw one token an acquisition; our own randomized checker")
         .nodes(1)
-        .kills(&["fresh_owner"]),
+        .kills(&["fresh_owner"])
+        .needs_real_time(),
     scenario("lost-reply", lost_reply)
         .about(
             "a client whose replies were lost leaves its keys behind, \
@@ -56,11 +60,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("node-redlock (blocks itself); due, redlock-rs")
         .ttl(8_000)
-        .kills(&["release_unknown"]),
+        .kills(&["release_unknown"])
+        .needs_real_time(),
     scenario("overtaken", overtaken)
         .about("a release overtakes its acquire on another connection, and the lock that comes late stays")
         .source("redsync and pottery (pools of connections: DEL ahead of SET)")
-        .kills(&["release_unknown"]),
+        .kills(&["release_unknown"])
+        .needs_real_time(),
     scenario("dropped-acquire", dropped_acquire)
         .about("an acquire that was cancelled half-way leaves its keys behind")
         .source("rslock (a dropped future leaks), redsync (the clean-up is cancelled too), pottery")

@@ -18,7 +18,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("docs/internals/protocol.md: majorities of lists that differ by a swap need not meet")
         .nodes(4)
         .ttl(2_000)
-        .kills(&["node_set_epoch"]),
+        .kills(&["node_set_epoch"])
+        .needs_real_time(),
     scenario("removed-holders", removed_holders)
         .about(
             "two nodes are removed, the second as soon as the first is out, \
@@ -28,7 +29,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             "docs/internals/protocol.md: install the new set, wait for the longest TTL, then the next step",
         )
         .ttl(6_000)
-        .kills(&["node_set_wait"]),
+        .kills(&["node_set_wait"])
+        .needs_real_time(),
     scenario("removed-tokens", removed_tokens)
         .about(
             "two nodes are removed with the counters that only they store, \
@@ -36,7 +38,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         )
         .source("Kleppmann 2016 (fencing needs a counter that does not go back)")
         .ttl(800)
-        .kills(&["node_set_floor"]),
+        .kills(&["node_set_floor"])
+        .needs_real_time(),
     scenario("added-nodes", added_nodes)
         .about(
             "two nodes are added while a third is cut off, \
@@ -45,14 +48,16 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("docs/internals/protocol.md: majorities of lists that differ by two nodes need not meet")
         .nodes(5)
         .ttl(2_000)
-        .kills(&["node_set_closed"]),
+        .kills(&["node_set_closed"])
+        .needs_real_time(),
     scenario("memcached-replaced-node", replaced_node)
         .about("a node is replaced, and clients with the old and the new list hold the same lock")
         .source("docs/internals/protocol.md: majorities of lists that differ by a swap need not meet")
         .on("memcached")
         .nodes(4)
         .ttl(2_000)
-        .kills(&["node_set_epoch"]),
+        .kills(&["node_set_epoch"])
+        .needs_real_time(),
 ];
 
 /// The lists of the node sets 0, 1 and 2.

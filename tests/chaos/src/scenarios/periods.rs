@@ -32,7 +32,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a daily job runs twice, because its host vanishes and each node restarts empty in turn")
         .source("a key with a long TTL on servers without persistence")
         .ttl(1_000)
-        .kills(&["period_repair"]),
+        .kills(&["period_repair"])
+        .needs_real_time(),
     scenario("reset-undone", reset_undone)
         .about("a node misses the reset of a job, and its old record makes the next run skip")
         .source("a reset by DEL on a majority")
@@ -42,22 +43,27 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a start reaches one node of three, and the job then runs twice or not at all")
         .source(SOURCE)
         .patient()
-        .kills(&["period_quorum", "period_rollback", "period_token"]),
+        .kills(&["period_quorum", "period_rollback", "period_token"])
+        .not_in_containers(),
     scenario("record-on-slowest", record_on_slowest)
         .about("two nodes have lost the record of a job, and reply before the third")
         .source(SOURCE)
         .patient()
-        .kills(&["period_read_all"]),
+        .kills(&["period_read_all"])
+        .not_in_containers(),
     scenario("late-record", late_record)
         .about("the write of a reset arrives again after the next start, and the job runs once more")
         .source(SOURCE)
         .patient()
-        .kills(&["period_order"]),
+        .kills(&["period_order"])
+        .not_in_containers(),
     scenario("paused-starter", paused_starter)
         .about("a client finds a job due and is paused, the next holder finds it due too, and both start it")
         .source(SOURCE)
         .ttl(1_000)
-        .kills(&["period_recheck"]),
+        .kills(&["period_recheck"])
+        .not_in_containers()
+        .needs_real_time(),
     scenario("schedule-after-a-pause", schedule_after_a_pause)
         .about("a schedule resumes after a pause, and counts its period from the end of the last one")
         .source("any schedule that avoids creeping by adding the period to the last due time")

@@ -23,7 +23,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
              and overwrites the next holder's update",
         )
         .source("Kleppmann 2016 (the pause of a garbage collector; fencing tokens)")
-        .ttl(1_000),
+        .ttl(1_000)
+        .needs_real_time(),
     scenario("file-killed-holder", file_killed_holder)
         .about(
             "the lock file of a killed process blocks the lock permanently, \
@@ -41,13 +42,15 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("Kleppmann 2016 (the pause of a garbage collector; fencing tokens)")
         .on("file")
         .nodes(1)
-        .ttl(1_000),
+        .ttl(1_000)
+        .needs_real_time(),
     scenario("leader-stopped", leader_stopped)
         .about(
             "a leader is paused beyond its term, writes afterwards, and overwrites the next leader's update",
         )
         .source("Kleppmann 2016 (the pause of a garbage collector; fencing tokens)")
-        .ttl(2_000),
+        .ttl(2_000)
+        .needs_real_time(),
 ];
 
 /// The element that the rival adds to the sets. A stale write would remove it.

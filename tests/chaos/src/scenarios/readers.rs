@@ -17,22 +17,26 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a reader gets a lock that a writer holds")
         .source(SOURCE)
         .patient()
-        .kills(&["reader_exclusion"]),
+        .kills(&["reader_exclusion"])
+        .not_in_containers(),
     scenario("short-reader", short_reader)
         .about("a reader with a short TTL joins, and the key of all readers expires with it")
         .source(SOURCE)
         .patient()
-        .kills(&["reader_expiry"]),
+        .kills(&["reader_expiry"])
+        .not_in_containers(),
     scenario("reader-leaves", reader_leaves)
         .about("one of two readers releases the lock, and a writer gets it")
         .source(SOURCE)
         .patient()
-        .kills(&["reader_release"]),
+        .kills(&["reader_release"])
+        .not_in_containers(),
     scenario("readers-of-other-clock", readers_of_other_clock)
         .about("a shared key comes from a master with a slow clock, and its readers seem to have ended")
         .source("MIGRATE keeps the remaining time of a key, but not the times in its value")
         .patient()
-        .kills(&["reader_clock_shift"]),
+        .kills(&["reader_clock_shift"])
+        .not_in_containers(),
 ];
 
 /// A reader that is not renewed, because a renewal could repair the key.

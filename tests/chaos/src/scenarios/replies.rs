@@ -11,7 +11,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[scenario("repeated-reply", repeated_
     .source("Redis issue 15640 (an omitted reply to AUTH shifts all later ones)")
     .nodes(1)
     .patient()
-    .kills(&["reply_id"])];
+    .kills(&["reply_id"])
+    .not_in_containers()];
 
 fn repeated_reply(fixture: &Fixture) -> Result {
     let guard = fixture.acquire(&fixture.client(0)?)?;

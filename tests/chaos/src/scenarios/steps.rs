@@ -23,7 +23,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("cut-off-between-steps", cut_off_between_steps)
         .about("a holder that is cut off begins a step with too little validity, and the next holder starts during it")
         .source("any loop that only asks whether its lock is still held")
-        .kills(&["step_validity"]),
+        .kills(&["step_validity"]).needs_real_time(),
     scenario("late-write", late_write)
         .about("a write times out and its lock is released, so the write lands under the next holder")
         .source("any lock that is released when its work returns an error")
@@ -33,35 +33,35 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a holder is cut off during a statement that outlasts the TTL, and the next holder starts beside it")
         .source("any schema migration under a lock with a TTL")
         .ttl(2_000)
-        .kills(&["long_step_keys"]),
+        .kills(&["long_step_keys"]).needs_real_time(),
     scenario("amnesia-in-long-step", amnesia_in_long_step)
         .about("the nodes forget a long step, and grant the lock again while its holder still relies on it")
         .source("any lock whose TTL exceeds the time that a restarted node waits")
         .ttl(2_000)
-        .kills(&["long_step_validity"]),
+        .kills(&["long_step_validity"]).needs_real_time(),
     scenario("missed-release", missed_release)
         .about("a node misses the release of a long step, and refuses the free lock for an hour")
         .source("any quorum lock with long TTLs")
         .patient()
-        .kills(&["stray_removal"]),
+        .kills(&["stray_removal"]).needs_real_time(),
     scenario("slow-long-acquire", slow_long_acquire)
         .about("the first key of a slow acquire is taken for a stray one, and its owner still counts that vote")
         .source("any clean-up that deletes keys without a quorum")
         .patient()
-        .kills(&["stray_round"]),
+        .kills(&["stray_round"]).needs_real_time(),
     scenario("forced-too-early", forced_too_early)
         .about("an operator frees the lock of a long step, although its holder is only cut off and still relies on it")
         .source("any lock that is freed by deleting its key")
         .ttl(2_000)
-        .kills(&["revoke_wait"]),
+        .kills(&["revoke_wait"]).needs_real_time(),
     scenario("write-in-flight", write_in_flight)
         .about("work is cancelled only when its lock expires, so its last write lands under the next holder")
         .source("any lock that cancels its work at the loss")
-        .kills(&["cancel_at_margin"]),
+        .kills(&["cancel_at_margin"]).needs_real_time(),
     scenario("release-within-margin", release_within_margin)
         .about("work stops a margin before its lock expires, but its release lets the next holder in at once")
         .source("any lock that is released after its work was told to stop")
-        .kills(&["margin_delay"]),
+        .kills(&["margin_delay"]).needs_real_time(),
     scenario("deploy-during-step", deploy_during_step)
         .about("a leader that steps down is cancelled between a payment and its record, and the next one pays again")
         .source("any election with a fixed grace period")

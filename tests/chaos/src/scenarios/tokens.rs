@@ -55,17 +55,21 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a node loses a token that is ahead of its clock, and grants a lower one")
         .source("docs/internals/protocol.md: a floor for the counters of a node that forgot")
         .ttl(5_000)
-        .kills(&["late_admission"]),
+        .kills(&["late_admission"])
+        .needs_real_time(),
     scenario("absent-tokens-back", absent_tokens_back)
         .about("the only node with the highest token returns briefly, and an emptied node fails to copy it")
         .source("docs/internals/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000)
-        .kills(&["provisional_floor"]),
+        .kills(&["provisional_floor"])
+        .needs_real_time(),
     scenario("absent-clock", absent_clock)
         .about("a node whose clock is an hour ahead issues a token, and tokens decrease when it fails")
         .source("docs/internals/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000)
-        .kills(&["near_clocks"]),
+        .kills(&["near_clocks"])
+        .not_in_containers()
+        .needs_real_time(),
     scenario("memcached-tokens", memcached_tokens)
         .about(
             "a flushed server starts its counter from a clock with whole seconds, \

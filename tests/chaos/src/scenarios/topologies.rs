@@ -41,7 +41,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a client releases at a Cluster's new master, while the old one may still execute the acquire")
         .source("our own review; clients of Cluster that repeat commands elsewhere")
         .ttl(60_000)
-        .kills(&["settle_everywhere"]),
+        .kills(&["settle_everywhere"])
+        .needs_real_time(),
     standalone("two-clusters", two_clusters)
         .about("a client's seeds belong to two Clusters, and it locks in the one that replies first")
         .source("clients of Cluster that take the slots from any seed")

@@ -10,7 +10,6 @@ mod programs;
 mod proxy;
 mod report;
 mod resource;
-mod scenarios;
 mod soak;
 mod workers;
 

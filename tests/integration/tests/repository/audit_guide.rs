@@ -118,12 +118,15 @@ fn map_of_waiting_names_only_code_that_exists() {
 #[test]
 fn tests_exist() {
     let unit_tests = source(&path("redlock/src/protocol")) + &source(&path("redlock/src/engine"));
+    let scenarios = source(&path("tests/chaos/src/scenarios"));
     let has_word = |file: &str, word: &str| {
         source(&path(file)).split(|c: char| c != '_' && !c.is_alphanumeric()).any(|other| other == word)
     };
     for name in column("test") {
         let exists = match name.split_once("::") {
-            Some(("scenarios", scenario)) => has_word("tests/chaos/tests/chaos/scenarios.rs", scenario),
+            Some(("scenarios", scenario)) => {
+                scenarios.contains(&format!("(\"{}\",", scenario.replace('_', "-")))
+            }
             Some(("within", bound)) => has_word("tests/simulation/tests/simulation/model.rs", bound),
             Some(("past_faults", test)) => has_word("tests/simulation/tests/simulation/past_faults", test),
             _ => unit_tests.contains(&format!("fn {name}(")),
