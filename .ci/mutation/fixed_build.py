@@ -110,10 +110,15 @@ def copy_repository(copy: Path, mutants: list[Mutant]) -> None:
         path.chmod(file.stat().st_mode)
 
 
+def first_tier_features() -> list[str]:
+    script = '. .ci/build && echo "$first_tier_features"'
+    return subprocess.check_output(["sh", "-c", script], text=True).split()
+
+
 def compile_tests(folder: Path, binaries: set[str]) -> dict[str, tuple[str, Path]]:
     """Returns the program of each binary, and the folder of its package."""
     # Cargo would mix this copy up with the repository if they shared a target folder.
-    command = ["cargo", "test", "--no-run", "--locked", "--workspace", "--all-features"]
+    command = ["cargo", "test", "--no-run", "--locked", *first_tier_features()]
     command += [f"--manifest-path={folder}/source/Cargo.toml", f"--target-dir={folder}/target"]
     command += [word for binary in sorted(binaries) for word in UNIT_TESTS.get(binary, ["--test", binary])]
     cargo = subprocess.run([*command, "--message-format=json"], stdout=subprocess.PIPE, check=False)

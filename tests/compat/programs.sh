@@ -62,14 +62,14 @@ apply_break() {
 cargo_test() (
     cd "$workspace"
     export CARGO_BUILD_BUILD_DIR=$CARGO_TARGET_DIR CARGO_TARGET_DIR=$CARGO_TARGET_DIR/compat
-    timeout --verbose 20m cargo test --offline --workspace --all-features --test examples "$@"
+    timeout --verbose 20m cargo test --offline "${first_tier[@]}" --test examples "$@"
 )
 
 # Shows the output of the tests only if one fails, or if none has run.
 run_tests() { # FILTER...
     local log=$workspace/log status=0 version
     version=$(released_version)
-    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(.ci/test-threads 3)} cargo_test -- --include-ignored "$@" >"$log" 2>&1 || status=$?
+    RUST_TEST_THREADS=${RUST_TEST_THREADS:-6} cargo_test -- --include-ignored "$@" >"$log" 2>&1 || status=$?
     sed -nE -e "s/^test (.*) \.{3} ok$/ok      $version's \1/p" -e "s/^test (.*) \.{3} FAILED$/FAILED  $version's \1/p" "$log"
     [ $status = 0 ] && grep -q '^test result: ok. [1-9]' "$log" && return
 

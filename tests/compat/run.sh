@@ -3,7 +3,7 @@
 #
 #   run.sh [--installed]
 #
-# It uses the build of the tests, which has all features. With --installed, it checks only the
+# It uses the build of the tests, which has every store. With --installed, it checks only the
 # command, with its default features.
 set -euo pipefail
 folder=${RELEASED_COMMANDS:+$(realpath -m "$RELEASED_COMMANDS")}
@@ -66,7 +66,7 @@ group() {
 }
 
 get_released
-cargo build --quiet --locked --workspace --all-features --tests
+cargo build --quiet --locked "${first_tier[@]}" --tests
 new=$CARGO_TARGET_DIR/debug/redlock chaos=$CARGO_TARGET_DIR/debug/redlock-chaos
 servers=(memcached ZooKeeper etcd)
 if [ $# != 0 ]; then

@@ -78,8 +78,7 @@ fn folder() -> PathBuf {
 }
 
 /// Makes a test on each of the first six [`RedisKind`]s of every function named, which takes the
-/// kind. Only the installed server is in the first tier. `run-tests` skips the others by these
-/// names if their server is missing.
+/// kind. Only the installed server is in the first tier.
 #[macro_export]
 macro_rules! on_every_redis {
     ($($behaviour:ident),+ $(,)?) => {$(
