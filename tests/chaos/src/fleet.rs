@@ -5,7 +5,8 @@
 
 mod backup;
 mod client;
-mod docker;
+#[cfg(feature = "docker")]
+pub mod docker;
 mod error;
 mod etcd;
 mod file;
@@ -19,7 +20,6 @@ mod urls;
 mod zookeeper;
 
 pub use client::ask;
-pub use docker::DockerFleet;
 pub use error::FleetError;
 pub use etcd::EtcdFleet;
 pub use file::FileFleet;

@@ -63,9 +63,13 @@ fn print_outcome(scenario: &Scenario, outcome: &Outcome) {
     }
 }
 
-/// Whether the scenario needs something that this fleet or this build lacks.
+/// Whether the scenario needs something that this fleet or this build lacks. A missing Docker client
+/// is an error, because the user has asked for that fleet.
 fn is_unsupported(error: &SceneError) -> bool {
-    matches!(error.downcast_ref(), Some(FleetError::Unsupported { .. } | FleetError::NotBuilt { .. }))
+    matches!(
+        error.downcast_ref(),
+        Some(FleetError::Unsupported { .. } | FleetError::NotBuilt { feature: "etcd", .. })
+    )
 }
 
 fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, String> {

@@ -1,8 +1,8 @@
 //! Opens the fleet that `--fleet` names.
 
 use super::{
-    DockerFleet, EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, ProcessFleet, SentinelFleet,
-    UrlFleet, ZooKeeperFleet,
+    EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, ProcessFleet, SentinelFleet, UrlFleet,
+    ZooKeeperFleet,
 };
 use crate::value::items;
 
@@ -26,7 +26,10 @@ pub fn nodes_by_default(kind: &str) -> usize {
 pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
     match kind {
         "process" => Ok(Box::new(ProcessFleet::start(nodes)?)),
-        "docker" => Ok(Box::new(DockerFleet::start(nodes)?)),
+        #[cfg(feature = "docker")]
+        "docker" => Ok(Box::new(super::docker::DockerFleet::start(nodes)?)),
+        #[cfg(not(feature = "docker"))]
+        "docker" => Err(FleetError::NotBuilt { feature: "docker", hint: ", or use --fleet process" }),
         "sentinel" => Ok(Box::new(SentinelFleet::start(nodes)?)),
         "memcached" => Ok(Box::new(MemcachedFleet::start(nodes)?)),
         "etcd" => Ok(Box::new(EtcdFleet::start(nodes)?)),

@@ -1,5 +1,6 @@
 //! Checks the effect of each action from a client's view, on local processes and on containers.
 
+#[cfg(feature = "docker")]
 mod abandoned;
 mod checks;
 mod client;
@@ -9,7 +10,7 @@ mod sentinel;
 mod stores;
 mod urls;
 
-use redlock_chaos::fleet::{DockerFleet, ProcessFleet};
+use redlock_chaos::fleet::ProcessFleet;
 
 macro_rules! on_every_fleet {
     ($($check:ident on $nodes:literal,)*) => {
@@ -19,11 +20,14 @@ macro_rules! on_every_fleet {
                 super::checks::$check(super::process_fleet($nodes));
             })*
         }
+        #[cfg(feature = "docker")]
         mod in_containers {
+            use redlock_chaos::fleet::docker::DockerFleet;
+
             $(#[test]
             #[ignore = "second tier: needs a Docker engine"]
             fn $check() {
-                super::checks::$check(super::docker_fleet($nodes));
+                super::checks::$check(DockerFleet::start($nodes).unwrap());
             })*
         }
     };
@@ -47,8 +51,4 @@ on_every_fleet! {
 
 fn process_fleet(nodes: usize) -> ProcessFleet {
     ProcessFleet::start(nodes).unwrap()
-}
-
-fn docker_fleet(nodes: usize) -> DockerFleet {
-    DockerFleet::start(nodes).unwrap_or_else(|error| panic!("{error}"))
 }

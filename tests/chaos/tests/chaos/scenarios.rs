@@ -40,6 +40,7 @@ fn is_missed(module: &str, switch: &str) {
 macro_rules! in_containers {
     ($scenario:ident native) => {};
     ($scenario:ident) => {
+        #[cfg(feature = "docker")]
         #[test]
         #[ignore = "second tier: needs a Docker engine"]
         fn in_containers() {

@@ -3,11 +3,10 @@
 use std::process::Command;
 
 use redlock_chaos::fleet::Fleet as _;
+use redlock_chaos::fleet::docker::DockerFleet;
 use testcontainers::bollard::Docker;
 use testcontainers::bollard::models::ContainerCreateBody;
 use tokio::runtime::Runtime;
-
-use super::docker_fleet;
 
 /// The id of a process that is gone.
 fn dead() -> u32 {
@@ -29,7 +28,7 @@ async fn create(docker: &Docker, image: &str, owner: String) -> String {
 #[test]
 #[ignore = "second tier: needs a Docker engine"]
 fn a_fleet_in_containers_removes_only_those_of_dead_processes() {
-    let fleet = docker_fleet(1);
+    let fleet = DockerFleet::start(1).unwrap();
     let runtime = Runtime::new().unwrap();
     let docker = runtime.block_on(testcontainers::core::client::docker_client_instance()).unwrap();
     let server = fleet.server();
@@ -44,7 +43,7 @@ fn a_fleet_in_containers_removes_only_those_of_dead_processes() {
         owned_by(format!("another-machine:{dead}")),
     ];
 
-    let next = docker_fleet(1);
+    let next = DockerFleet::start(1).unwrap();
     let is_there = |id: &String| runtime.block_on(docker.inspect_container(id, None)).is_ok();
     let found = (is_there(&abandoned), others.each_ref().map(is_there));
     for id in &others {

@@ -14,6 +14,12 @@ fn unknown_fleet_lists_the_known_ones() {
     }
 }
 
+#[cfg(not(feature = "docker"))]
+#[test]
+fn docker_fleet_names_its_missing_feature() {
+    assert!(refused("docker", 3).contains("`--features docker`"));
+}
+
 #[test]
 fn url_without_a_scheme_is_refused_without_its_password() {
     let text = refused("user:secret@127.0.0.1:1,:secret@127.0.0.1:2", 3);
