@@ -6,7 +6,7 @@
 
 mod mutants;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread::available_parallelism;
 
 use redlock::Protections;
@@ -35,225 +35,90 @@ fn fixed_seeds_keep_all_invariants() {
     assert!(summary.bad.is_empty(), "{}", summary.complaint().unwrap_or_default());
 }
 
+/// The switches that some seeds of a plan must have, seeds that come before them, the number of all
+/// these seeds, and the situations that they must reach together.
+///
+/// A seed comes first if few others reach the situation.
+type Sample = (&'static [&'static str], &'static [u64], u64, &'static [&'static str]);
+
+/// A sample takes so many further seeds at most to reach its situations.
+const SPARE_SEEDS: usize = 30;
+
+const FEATURES: &[Sample] = &[
+    (&["Burst"], &[], 2, &[]),
+    (&["StepTogether"], &[], 3, &[]),
+    (&["Reconnects"], &[], 5, &["renewed at a reconnect"]),
+    (&["ForgetUnguarded"], &[], 3, &[]),
+    (&["RetryFailed"], &[17], 2, &["a success recorded"]),
+    (&["ForceRevoke", "MonotonicClocks"], &[20], 2, &["a forced revocation completed"]),
+    (&["Rushes", "WaitQueue"], &[], 2, &["permits asked for together"]),
+    (&["Floods", "WaitQueue"], &[], 2, &["a late caller passed"]),
+    (&["LatePolls", "Tasks"], &[1993], 2, &["handed over to a caller that is a TTL late"]),
+    // In the first seed, a gap of the full length would make calls fail.
+    (&["Loops"], &[802], 1, &[]),
+    (&["WorkTokens", "Elect"], &[167], 1, &["a holder takes a work token", "a leader takes a work token"]),
+    (&["Steps"], &[], 2, &["a step of work"]),
+    (&["StatedSteps"], &[], 2, &["a step abandoned"]),
+    (&["LongSteps", "Partition"], &[78], 2, &["a long step done"]),
+    (&["Transfers"], &[106], 2, &["a step acquires in a shutdown"]),
+    (&["Schedule"], &[], 2, &["a scheduled job starts"]),
+    (&["CleanUps", "Partition"], &[496], 2, &["a clean-up cancelled"]),
+    (&["TakeoverDelay", "Elect"], &[65], 2, &["work cut short with a takeover delay"]),
+    // In the first seed, a failed leader would win again if its pause began before its keys expire.
+    (&["Standbys", "TakeoverDelay"], &[4891], 2, &["a standby follows a failed leader"]),
+];
+
+/// Requires that each sample keeps all invariants, and reaches its situations. Many samples have
+/// seeds in common, which run only once.
+fn assert_pass(plan: &str, samples: &[Sample]) {
+    let mut runs = BTreeMap::new();
+    for &(switches, first, count, situations) in samples {
+        let seeds = first.iter().copied().chain(simulation::seeds_with(plan, switches));
+        let mut missing = situations.to_vec();
+        let count = number("REDLOCK_SEEDS").unwrap_or(count) as usize;
+
+        for (index, seed) in seeds.take(count + SPARE_SEEDS).enumerate() {
+            if index >= count && missing.is_empty() {
+                break;
+            }
+
+            let run = runs.entry(seed).or_insert_with(|| simulation::run(seed, Protections::default()));
+            if let Some(complaint) = run.outcome.complaint() {
+                panic!("{complaint}");
+            }
+            missing.retain(|&wanted| {
+                run.record.counts().all(|(situation, count)| situation != wanted || count == 0)
+            });
+        }
+        assert!(missing.is_empty(), "no seed with {switches:?} has reached {missing:?}");
+    }
+}
+
 #[test]
-fn bursts_keep_all_invariants() {
-    let seeds =
-        simulation::seeds_with("mixed", &["Burst"]).take(number("REDLOCK_SEEDS").unwrap_or(2) as usize);
-    let bad: Vec<_> =
-        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
-    assert!(bad.is_empty(), "{bad:#?}");
+fn features_keep_all_invariants() {
+    assert_pass("mixed", FEATURES);
 }
 
 #[test]
 fn waiters_after_faults_keep_all_invariants() {
-    let seeds = simulation::seeds_with("waiters", &[]).take(number("REDLOCK_SEEDS").unwrap_or(4) as usize);
-    let bad: Vec<_> =
-        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
-    assert!(bad.is_empty(), "{bad:#?}");
+    assert_pass("waiters", &[(&[], &[], 4, &[])]);
 }
 
 #[test]
 fn periodic_jobs_keep_all_invariants() {
-    let seeds = simulation::seeds_with("jobs", &[]).take(number("REDLOCK_SEEDS").unwrap_or(2) as usize);
-    let bad: Vec<_> =
-        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
-    assert!(bad.is_empty(), "{bad:#?}");
-}
-
-#[test]
-fn clock_steps_keep_all_invariants() {
-    let seeds = simulation::seeds_with("mixed", &["StepTogether"]);
-    let seeds = seeds.take(number("REDLOCK_SEEDS").unwrap_or(3) as usize);
-    let bad: Vec<_> =
-        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
-    assert!(bad.is_empty(), "{bad:#?}");
-}
-
-#[test]
-fn reconnects_keep_all_invariants() {
-    let seeds = simulation::seeds_with("mixed", &["Reconnects"]);
-    let mut seen = BTreeSet::new();
-    let mut bad = Vec::new();
-    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(5) as usize) {
-        let run = simulation::run(seed, Protections::default());
-        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
-        bad.extend(run.outcome.complaint());
-    }
-    assert!(bad.is_empty(), "{bad:#?}");
-    assert!(seen.contains("renewed at a reconnect"), "{seen:?}");
-}
-
-#[test]
-fn unguarded_restarts_keep_all_invariants() {
-    let seeds = simulation::seeds_with("mixed", &["ForgetUnguarded"]);
-    let seeds = seeds.take(number("REDLOCK_SEEDS").unwrap_or(3) as usize);
-    let bad: Vec<_> =
-        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
-    assert!(bad.is_empty(), "{bad:#?}");
+    assert_pass("jobs", &[(&[], &[], 2, &[])]);
 }
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn calls_with_several_names_keep_all_invariants() {
-    let seeds = simulation::seeds_with("mixed", &["Several"]);
-    let mut seen = BTreeSet::new();
-    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(20) as usize) {
-        let run = simulation::run(seed, Protections::default());
-        assert_eq!(run.outcome.complaint(), None);
-        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
-    }
-    assert!(seen.contains("names overlap after a wait"), "{seen:?}");
-}
-
-#[test]
-fn retried_jobs_keep_all_invariants() {
-    // Not every seed records a success, so begin with one that does.
-    let seeds = [17].into_iter().chain(simulation::seeds_with("mixed", &["RetryFailed"]));
-    assert_runs_pass_and_reach(seeds, "a success recorded");
-}
-
-#[test]
-fn forced_revocations_keep_all_invariants() {
-    // Not every seed completes a forced revocation, so begin with one that does.
-    let seeds = [20].into_iter().chain(simulation::seeds_with("mixed", &["ForceRevoke", "MonotonicClocks"]));
-    assert_runs_pass_and_reach(seeds, "a forced revocation completed");
-}
-
-#[test]
-fn rushes_for_permits_keep_all_invariants() {
-    assert_seeds_pass_and_reach(&["Rushes", "WaitQueue"], "permits asked for together");
-}
-
-#[test]
-#[ignore = "second tier: needs much CPU time"]
-fn checks_blame_only_wrong_clocks() {
-    assert_seeds_pass_and_reach(&["Readiness", "Distances"], "a clock passes its check");
-
-    // Not every seed checks the nodes while a clock is wrong, so begin with one that does.
-    let seeds = simulation::seeds_with("mixed", &["Readiness", "WrongClock"]).skip(3);
-    assert_runs_pass_and_reach(seeds, "a wrong clock is reported");
-}
-
-#[test]
-fn floods_keep_all_invariants() {
-    assert_seeds_pass_and_reach(&["Floods", "WaitQueue"], "a late caller passed");
-}
-
-#[test]
-fn late_polls_keep_all_invariants() {
-    // Few seeds have a late handoff, so begin with one that does.
-    let seeds = [1993].into_iter().chain(simulation::seeds_with("mixed", &["LatePolls", "Tasks"]));
-    assert_runs_pass_and_reach(seeds, "handed over to a caller that is a TTL late");
-}
-
-#[test]
-fn loops_with_short_waits_keep_all_invariants() {
-    // In the first seed, a gap of the full length would make calls fail.
-    let seeds = [802].into_iter().chain(simulation::seeds_with("mixed", &["Loops"]));
-    let seeds = seeds.take(number("REDLOCK_SEEDS").unwrap_or(1) as usize);
-    let bad: Vec<_> =
-        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
-    assert!(bad.is_empty(), "{bad:#?}");
-}
-
-#[test]
-fn work_tokens_keep_all_invariants() {
-    let mut missing = BTreeSet::from(["a holder takes a work token", "a leader takes a work token"]);
-
-    // This seed is quick, and has both situations. The others stand in if the workload changes.
-    for seed in [167].into_iter().chain(simulation::seeds_with("mixed", &["WorkTokens", "Elect"]).take(30)) {
-        let run = simulation::run(seed, Protections::default());
-        assert_eq!(run.outcome.complaint(), None);
-
-        missing.retain(|wanted| {
-            !run.record.counts().any(|(situation, count)| situation == *wanted && count > 0)
-        });
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("no seed has {missing:?}");
-}
-
-#[test]
-fn work_in_steps_keeps_all_invariants() {
-    assert_seeds_pass_and_reach(&["Steps"], "a step of work");
-}
-
-#[test]
-fn stated_steps_keep_all_invariants() {
-    assert_seeds_pass_and_reach(&["StatedSteps"], "a step abandoned");
-}
-
-#[test]
-fn long_steps_keep_all_invariants() {
-    // Not every seed finishes a long step, so begin with one that does.
-    let seeds = [78].into_iter().chain(simulation::seeds_with("mixed", &["LongSteps", "Partition"]));
-    assert_runs_pass_and_reach(seeds, "a long step done");
-}
-
-#[test]
-fn deploys_keep_all_invariants() {
-    // Not every seed shuts down within a step, so begin with one that does.
-    let seeds = [106].into_iter().chain(simulation::seeds_with("mixed", &["Transfers"]));
-    assert_runs_pass_and_reach(seeds, "a step acquires in a shutdown");
-}
-
-#[test]
-fn schedules_keep_all_invariants() {
-    assert_seeds_pass_and_reach(&["Schedule"], "a scheduled job starts");
-}
-
-#[test]
-fn clean_ups_keep_all_invariants() {
-    // Few seeds have a clean-up that outlasts its time, so begin with one that does.
-    let seeds = [496].into_iter().chain(simulation::seeds_with("mixed", &["CleanUps", "Partition"]));
-    assert_runs_pass_and_reach(seeds, "a clean-up cancelled");
-}
-
-#[test]
-fn work_that_is_cut_short_keeps_all_invariants() {
-    // Few seeds cancel work that has a takeover delay, so begin with one that does.
-    let seeds = [65].into_iter().chain(simulation::seeds_with("mixed", &["TakeoverDelay", "Elect"]));
-    assert_runs_pass_and_reach(seeds, "work cut short with a takeover delay");
-}
-
-#[test]
-fn standbys_keep_all_invariants() {
-    // In the first seed, a failed leader would win again if its pause began before its keys expire.
-    let seeds = [4891].into_iter().chain(simulation::seeds_with("mixed", &["Standbys", "TakeoverDelay"]));
-    assert_runs_pass_and_reach(seeds, "a standby follows a failed leader");
-}
-
-fn assert_seeds_pass_and_reach(switches: &[&str], situation: &str) {
-    assert_runs_pass_and_reach(simulation::seeds_with("mixed", switches), situation);
-}
-
-fn assert_runs_pass_and_reach(seeds: impl Iterator<Item = u64>, situation: &str) {
-    let mut seen = BTreeSet::new();
-    let mut bad = Vec::new();
-    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(2) as usize) {
-        let run = simulation::run(seed, Protections::default());
-        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
-        bad.extend(run.outcome.complaint());
-    }
-
-    assert!(bad.is_empty(), "{bad:#?}");
-    assert!(seen.contains(situation), "{seen:?}");
-}
-
-#[test]
-#[ignore = "second tier: needs much CPU time"]
-fn failing_work_keeps_all_invariants() {
-    let seeds = simulation::seeds_with("mixed", &["FailingWork", "Elect"]);
-    let (mut seen, mut bad) = (BTreeSet::new(), Vec::new());
-    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(6) as usize) {
-        let run = simulation::run(seed, Protections::default());
-        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
-        bad.extend(run.outcome.complaint());
-    }
-    assert!(bad.is_empty(), "{bad:#?}");
-    assert!(seen.contains("left to expire") && seen.contains("a leader fails"), "{seen:?}");
+fn costly_features_keep_all_invariants() {
+    let samples: [Sample; 4] = [
+        (&["Several"], &[], 20, &["names overlap after a wait"]),
+        (&["FailingWork", "Elect"], &[], 6, &["left to expire", "a leader fails"]),
+        (&["Readiness", "Distances"], &[], 2, &["a clock passes its check"]),
+        (&["Readiness", "WrongClock"], &[], 5, &["a wrong clock is reported"]),
+    ];
+    assert_pass("mixed", &samples);
 }
 
 #[test]
