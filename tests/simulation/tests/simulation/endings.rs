@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{Instant, LockState, LostReason};
+use redlock::{Held, Instant, LockState, LostReason};
 
 use crate::world::{Client, MS, SECOND, World};
 use holders::{Holder, Kind, Options, PLAIN};
@@ -188,7 +188,7 @@ fn shutdown_reports_a_lost_guard_until_its_keys_expire() {
 /// Plays a script with these kinds of holder, while a rival waits. The script returns the time at
 /// which the rival is due.
 fn check_rival_of(
-    kinds: impl Fn(Kind) -> bool,
+    kinds: fn(Kind) -> bool,
     options: Options,
     tolerance: Duration,
     script: impl Fn(&World, &mut Holder<'_>) -> Instant,
@@ -244,10 +244,8 @@ fn check(end: End, kind: Kind, delay: Duration) -> Result<(), String> {
     };
 
     let mut holder = Holder::start(&world, &client, kind, options);
-    let rival = other.env.run(holders::rival(&other, kind).map({
-        let env = world.sim.env();
-        move |guard| (env.now(), guard)
-    }));
+    let clock = world.sim.env();
+    let rival = other.env.run(holders::rival(&other, kind).map(move |guard| (clock.now(), guard)));
     world.sim.advance(SECOND);
 
     cause(end, &world, &mut holder, &other);
@@ -313,7 +311,7 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
             world.sim.advance(TTL / 2);
             holder.finish();
         }
-        End::ClockMoves => stand_still(world, holder),
+        End::ClockMoves => stand_still(world, client, &holder.held),
         End::Revoked => drop(operator.env.run(operator.locks.revoke(holder.held.name().clone()))),
         End::RenewLimit | End::IgnoredRenewLimit | End::Stalls => {}
     }
@@ -321,13 +319,13 @@ fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
 
 /// Stops the holder's clock for so long that no validity is left. The extension that reveals this
 /// reaches the nodes just before the keys expire.
-fn stand_still(world: &World, holder: &Holder<'_>) {
-    let standstill = holder.held.remaining() - 50 * MS;
-    holder.client.env.pause_until(world.sim.now() + standstill);
-    holder.client.env.stop_clock_until(world.sim.now() + standstill);
+fn stand_still(world: &World, client: &Client, held: &Held) {
+    let standstill = held.remaining() - 50 * MS;
+    client.env.pause_until(world.sim.now() + standstill);
+    client.env.stop_clock_until(world.sim.now() + standstill);
     world.sim.advance(standstill);
 
-    world.within(SECOND, holder.held.extend()).unwrap_err();
+    world.within(SECOND, held.extend()).unwrap_err();
 }
 
 fn fail_one_renewal(world: &World, holder: &Holder<'_>) {

@@ -27,6 +27,7 @@ mod semaphore;
 mod several;
 mod shared;
 mod strays;
+mod suspends;
 mod wait_queue;
 mod waiting;
 mod working;

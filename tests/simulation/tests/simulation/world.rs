@@ -1,14 +1,18 @@
 //! Clients and memory nodes on virtual time, with faults between them.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::FutureExt as _;
+use futures::future::select;
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{AcquireRequest, Node, Reply};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::virtual_env::{ClientClock, ClientEnv, VirtualEnv};
-use redlock::{BuildError, Instant, LockGuard, LockName, Locks, LocksBuilder, OwnerToken, Protections, Ttl};
+use redlock::{
+    BuildError, Instant, LockGroups, LockGuard, LockName, Locks, LocksBuilder, OwnerToken, Protections, Ttl,
+};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -92,14 +96,50 @@ impl World {
         self.client_with(|builder| builder)
     }
 
+    /// A client that has started at once, and now has this delay in milliseconds each way.
+    pub(crate) fn distant_client(&self, delay: u64) -> Client {
+        let client = self.client();
+        client.meets(&Fault::delay(millis(delay), millis(delay)));
+        client
+    }
+
+    /// A client that knows only this node.
+    pub(crate) fn client_of_node(&self, node: usize) -> Client {
+        self.start(vec![self.equal_links(0).remove(node)], LocksBuilder::build)
+    }
+
+    /// Groups in the middle of a change that moves every name from node 0 to node 1, and the client
+    /// of each group.
+    pub(crate) fn changing_groups(&self) -> (LockGroups, [Client; 2]) {
+        let clients = [0, 1].map(|node| self.client_of_node(node));
+        let old = LockGroups::new([("east", clients[0].locks.clone())]).unwrap();
+        let new = LockGroups::new([("west", clients[1].locks.clone())]).unwrap();
+        (LockGroups::changing(&old, &new).unwrap(), clients)
+    }
+
     /// Returns the output of `future`, which must complete within `limit` of virtual time.
+    #[track_caller]
     pub(crate) fn within<T>(&self, limit: Duration, future: impl Future<Output = T>) -> T {
-        self.sim.block_on(async {
-            match select(std::pin::pin!(future), self.sim.sleep(limit)).await {
-                Either::Left((value, _)) => value,
-                Either::Right(_) => panic!("not done within {limit:?}"),
-            }
-        })
+        let Some(output) = self.run_for(limit, future) else { panic!("not done within {limit:?}") };
+        output
+    }
+
+    /// Polls `future` for this time at most. Returns its output if it has completed.
+    pub(crate) fn run_for<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+        let mut output = None;
+        self.run_erased(time, pin!(future.map(|value| output = Some(value))));
+        output
+    }
+
+    /// This is not generic, so that the executor is compiled once for all tests.
+    fn run_erased(&self, time: Duration, future: Pin<&mut dyn Future<Output = ()>>) {
+        self.sim.block_on(select(future, self.sim.sleep(time)));
+    }
+
+    /// Waits for this time, and then calls `action`.
+    pub(crate) async fn after<T>(&self, time: Duration, action: impl FnOnce() -> T) -> T {
+        self.sim.sleep(time).await;
+        action()
     }
 
     /// A lock with this TTL, which is free.
@@ -138,6 +178,11 @@ impl Client {
         let mut times: Vec<_> = logs.filter(|event| event.op == op).map(|event| event.at).collect();
         times.sort_unstable();
         times
+    }
+
+    /// How many requests of this kind have come to one node.
+    pub(crate) fn asked(&self, node: usize, op: Op) -> usize {
+        self.links[node].log().iter().filter(|event| event.op == op).count()
     }
 
     /// How many requests about locks it has sent so far.

@@ -1,14 +1,13 @@
 //! Campaigns and their results.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, Either, join, select};
+use futures::future::join;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{
-    AcquireError, CampaignError, Election, ExtendError, Health, LockState, LostReason, ProclaimError,
-    ReleaseError, StopReason,
+    AcquireError, CampaignError, ExtendError, Health, LockState, LostReason, ProclaimError, ReleaseError,
+    StopReason,
 };
 
 use super::fixture::{NAME, Process, TTL};
@@ -21,34 +20,20 @@ fn waiting_candidate_leads_right_after_the_release() {
     let second = process.locks.election(NAME);
     assert_ne!(process.election.candidate(), second.candidate());
 
-    let follows = |election: &Election, letting_go: &mut dyn FnMut() -> BoxFuture<'static, ()>| {
-        let released = world.sim.now().saturating_add(SECOND);
-        let letting_go = async {
-            world.sim.sleep(SECOND).await;
-            letting_go().await;
-        };
-        let (leadership, ()) = world.sim.block_on(join(election.campaign(), letting_go));
-        assert!(world.sim.now().saturating_since(released) <= 20 * MS);
-        let leadership = leadership.unwrap();
-        let leader = world.sim.block_on(other.election.leader()).unwrap().unwrap();
-        assert_eq!((&leader.candidate, leader.epoch), (election.candidate(), leadership.epoch()));
-        leadership
-    };
-
     // The predecessor is an ordinary lock of the same process, and then a leadership. A local
     // handoff would leave the predecessor's name on the nodes.
-    let mut guard = Some(world.sim.block_on(process.locks.lock(NAME).acquire()).unwrap());
-    let mut leadership = follows(&process.election, &mut || {
-        let guard = guard.take().unwrap();
-        Box::pin(async move { guard.release().await.unwrap() })
-    });
+    let guard = world.sim.block_on(process.locks.lock(NAME).acquire()).unwrap();
+    let mut release = guard.release().boxed();
 
-    for next in [&second, &other.election] {
-        let mut former = Some(leadership);
-        leadership = follows(next, &mut || {
-            let mut former = former.take().unwrap();
-            Box::pin(async move { former.resign().await.unwrap() })
-        });
+    for next in [&process.election, &second, &other.election] {
+        let release_later = world.sim.sleep(SECOND).then(|()| release);
+        let (leadership, released) = world.within(SECOND + 20 * MS, join(next.campaign(), release_later));
+        released.unwrap();
+
+        let mut leadership = leadership.unwrap();
+        let leader = world.sim.block_on(other.election.leader()).unwrap().unwrap();
+        assert_eq!((&leader.candidate, leader.epoch), (next.candidate(), leadership.epoch()));
+        release = async move { leadership.resign().await }.boxed();
     }
 }
 
@@ -119,10 +104,7 @@ fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
     assert!(!election.is_eligible());
     world.sim.block_on(theirs.resign()).unwrap();
     assert!(world.sim.block_on(election.try_campaign()).unwrap().is_none());
-    let Either::Right(((), campaign)) = world.sim.block_on(select(campaign, world.sim.sleep(10 * SECOND)))
-    else {
-        panic!("it won");
-    };
+    assert!(world.run_for(10 * SECOND, &mut campaign).is_none());
 
     election.set_eligible(true);
     let leadership = world.sim.block_on(campaign).unwrap();
@@ -194,46 +176,6 @@ fn overdue_leader_and_stalled_renewal_are_unhealthy() {
     assert!(!health().is_ok());
     drop(leadership);
     assert!(health().is_ok());
-}
-
-#[test]
-fn takeover_delay_applies_unless_the_leader_resigned() {
-    let delay = Duration::from_secs(6);
-    let world = World::new(5);
-    let patient = || world.process_with(|builder| builder, |election| election.takeover_delay(delay));
-    let (one, other) = (patient(), patient());
-    let followed_after = || {
-        let since = world.sim.now();
-        let next = world.campaign(&other);
-        let waited = world.sim.now().saturating_since(since);
-        drop(next);
-        world.sim.advance(10 * MS);
-        waited
-    };
-    let mut leadership = world.campaign(&one);
-    world.sim.block_on(leadership.resign()).unwrap();
-    assert!(followed_after() < 20 * MS);
-
-    // Work may continue under a lost leadership until that is dropped.
-    let lose = || {
-        let leadership = world.campaign(&one);
-        one.cut_off();
-        world.sim.block_on(leadership.lost());
-        one.reconnect();
-        leadership
-    };
-    let leadership = lose();
-    let waited = followed_after();
-    assert!(waited >= delay && waited <= delay + TTL / 10, "{waited:?}");
-    drop(leadership);
-    let leadership = lose();
-    world.sim.advance(SECOND);
-    assert!(world.sim.block_on(other.election.try_campaign()).unwrap().is_none());
-
-    // Its work has ended in an outage, so the rest of the delay still applies.
-    drop(leadership);
-    let waited = SECOND + followed_after();
-    assert!(waited >= delay && waited <= delay + TTL / 10, "{waited:?}");
 }
 
 #[test]

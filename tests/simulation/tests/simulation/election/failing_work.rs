@@ -55,10 +55,7 @@ fn failed_leader_goes_behind_the_others() {
     world.sim.advance(2 * SECOND);
     assert!(failing.health().is_ok() && failing.why_cannot_win().is_none());
 
-    let resign = async {
-        world.sim.sleep(SECOND).await;
-        drop(leadership);
-    };
+    let resign = world.after(SECOND, || drop(leadership));
     let next = world.process().election.priority(1);
     let next = world.within(2 * SECOND, join(next.campaign(), resign)).0.unwrap();
     world.sim.advance(100 * MS);

@@ -5,15 +5,13 @@ use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
-use futures::future::select;
 use redlock::{Health, Term};
 
 use super::fixture::{NAME, Process};
 use crate::world::{MS, SECOND, World};
 
 fn run_and_drop(world: &World, process: &Process) {
-    let running = process.election.run(|_| pending::<ControlFlow<()>>());
-    drop(world.sim.block_on(select(Box::pin(running), world.sim.sleep(SECOND))));
+    world.run_for(SECOND, process.election.run(|_| pending::<ControlFlow<()>>()));
 }
 
 fn assert_panics(world: &World, future: impl Future) {

@@ -33,24 +33,17 @@ where
 }
 
 #[test]
-fn heartbeats_keep_a_leader() {
-    let world = World::new(5);
-    let process = candidate(&world);
-    let leadership = world.campaign(&process);
-    for _ in 0..20 {
-        world.sim.advance(SECOND - MS);
-        leadership.heartbeat();
-    }
-    assert_eq!(leadership.state(), LockState::Held);
-    assert!(process.election.health().is_ok());
-}
-
-#[test]
-fn the_next_leader_begins_after_a_stalled_term() {
+fn leader_is_replaced_when_its_heartbeats_stop() {
     let world = World::new(5);
     let stuck = candidate(&world);
     let next = world.process();
     let leadership = world.campaign(&stuck);
+    for _ in 0..20 {
+        world.sim.advance(SECOND - MS);
+        leadership.heartbeat();
+    }
+    assert!(leadership.state() == LockState::Held && stuck.election.health().is_ok());
+
     let began = world.sim.now();
     assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Stalled);
     assert_eq!(world.sim.now(), began + SECOND);
@@ -169,10 +162,7 @@ fn a_stuck_candidate_can_retire() {
     let process = candidate(&world);
     let _leadership = world.campaign(&process);
     world.sim.advance(2 * TTL);
-    let retiring = async {
-        world.sim.sleep(SECOND).await;
-        process.election.retire();
-    };
+    let retiring = world.after(SECOND, || process.election.retire());
     let (result, ()) = world.sim.block_on(futures::future::join(process.election.campaign(), retiring));
     assert!(matches!(result, Err(redlock::CampaignError::Retired)));
 }

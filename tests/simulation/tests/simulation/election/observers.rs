@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::future::{Either, select};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{LeaderError, Leadership, Observation, Observer};
 
@@ -14,11 +13,10 @@ fn next(world: &World, observer: &mut Observer) -> Observation {
 }
 
 /// Checks that the observer reports nothing for this time.
+#[track_caller]
 fn quiet(world: &World, observer: &mut Observer, time: Duration) {
-    let observing = Box::pin(observer.next());
-    if let Either::Left((seen, _)) = world.sim.block_on(select(observing, world.sim.sleep(time))) {
-        panic!("{seen:?}");
-    }
+    let seen = world.run_for(time, observer.next());
+    assert!(seen.is_none(), "{seen:?}");
 }
 
 #[test]

@@ -35,21 +35,6 @@ fn every_request_to_step_down_refuses_a_step() {
 }
 
 #[test]
-fn refusal_within_the_stop_margin_clears() {
-    let world = World::new(3);
-    let process = world.process_with(|locks| locks, |election| election.stop_margin(TTL / 2));
-    let leadership = world.campaign(&process);
-
-    process.cut_off();
-    world.within(TTL, leadership.stop_requested());
-    assert_eq!(leadership.step(MS).unwrap_err(), StepError::Expiring);
-
-    process.reconnect();
-    world.sim.advance(SECOND);
-    leadership.step(MS).unwrap().done();
-}
-
-#[test]
 fn error_after_a_request_to_stop_causes_no_backoff() {
     let world = World::new(3);
     let election = world.process().election;

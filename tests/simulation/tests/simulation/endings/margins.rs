@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::was_forced_to_end;
-use redlock::{Instant, LockGroups, LockState, LostReason, RunError, StepError, StopReason};
+use redlock::{Instant, LockState, LostReason, RunError, StepError, StopReason};
 
 use super::holders::{GRACE, Holder, Kind, Options, PLAIN, TIME_FOR_RESULT};
 use super::{DELAY, NAME, TTL, check_rival_of};
@@ -100,6 +100,7 @@ fn renewal_withdraws_the_request_to_stop() {
         holder.client.meets_for(Op::Extend, &Fault::none());
         world.sim.advance(TTL);
         assert!(!holder.held.is_stop_requested() && !holder.work.is_dropped());
+        holder.step(MS).unwrap().done();
 
         holder.finish();
         world.sim.advance(MS);
@@ -198,13 +199,9 @@ fn work_survives_an_outage_of_two_seconds_at_any_time() {
 fn outage_in_one_group_keeps_the_margin_in_the_other() {
     for failing in 0..2 {
         let world = World::new(2);
-        let client_of =
-            |node: usize| world.start(vec![world.equal_links(0).remove(node)], |builder| builder.build());
-        let clients = [0, 1].map(client_of);
-        let [old, new] = [("old", &clients[0]), ("new", &clients[1])]
-            .map(|(name, client)| LockGroups::new([(name, client.locks.clone())]).unwrap());
+        let (groups, clients) = world.changing_groups();
 
-        let lock = LockGroups::changing(&old, &new).unwrap().lock(NAME).ttl(TTL);
+        let lock = groups.lock(NAME).ttl(TTL);
         let mut valid_until = Instant::default();
         let result = world.within(
             TTL,
@@ -217,7 +214,7 @@ fn outage_in_one_group_keeps_the_margin_in_the_other() {
         assert!(matches!(result, Err(RunError::Lost(LostReason::Expired))), "{result:?}");
         assert_eq!(world.sim.now() + MARGIN, valid_until);
 
-        let rival = client_of(1 - failing);
+        let rival = world.client_of_node(1 - failing);
         let started =
             world.within(TTL, rival.locks.lock(NAME).acquire().map(|guard| guard.map(|_| world.sim.now())));
         assert!((valid_until..valid_until + 50 * MS).contains(&started.unwrap()), "{failing}");

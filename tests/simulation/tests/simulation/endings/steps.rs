@@ -6,7 +6,7 @@ use redlock::testing::faulty::{Fault, Op};
 use redlock::{Instant, LockState, LostReason, StepError};
 
 use super::holders::{Holder, Kind, PLAIN};
-use super::{NAME, TTL, check_rival_of};
+use super::{NAME, TTL, check_rival_of, stand_still};
 use crate::world::{MS, SECOND, World};
 
 const LONGEST: Duration = Duration::from_secs(4);
@@ -137,12 +137,7 @@ fn sudden_loss_does_not_release_an_abandoned_step() {
     let guard = world.acquire(&client, NAME, TTL);
     let step = guard.step(LONGEST).unwrap();
 
-    // The extension reveals the standstill, and reaches the nodes just before the keys expire.
-    let standstill = guard.remaining() - 50 * MS;
-    client.env.pause_until(world.sim.now() + standstill);
-    client.env.stop_clock_until(world.sim.now() + standstill);
-    world.sim.advance(standstill);
-    world.within(SECOND, guard.extend()).unwrap_err();
+    stand_still(&world, &client, &guard);
     assert_eq!(world.within(TTL, guard.lost()), Some(LostReason::ClockMoved));
     assert_eq!(guard.step(LONGEST).unwrap_err(), StepError::Lost(LostReason::ClockMoved));
 

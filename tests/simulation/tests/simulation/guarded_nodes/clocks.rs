@@ -346,7 +346,7 @@ fn readiness_blames_no_clock_when_its_caller_is_polled_late() {
     client.links[1].set(Fault::delay(millis(5), millis(5)));
     let mut readiness = std::pin::pin!(client.locks.readiness());
     // Only the reply of the near node is polled in time.
-    world.sim.block_on(futures::future::select(&mut readiness, world.sim.sleep(millis(2))));
+    world.run_for(millis(2), &mut readiness);
     world.sim.advance(millis(500));
     let readiness = world.sim.block_on(readiness);
     assert!(readiness.is_ready(), "{readiness}");

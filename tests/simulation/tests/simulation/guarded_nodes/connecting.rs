@@ -16,10 +16,7 @@ fn start_awaits_a_slow_node_if_another_is_quarantined() {
         world.nodes[0].crash_losing_memory();
         let links = world.links(&[0, 0, 10]);
         links[2].hang();
-        let connect = async {
-            world.sim.sleep(millis(connects_in)).await;
-            links[2].resume();
-        };
+        let connect = world.after(millis(connects_in), || links[2].resume());
         let attempt = async { world.builder(&links).build().await.unwrap().lock(NAME).try_acquire().await };
         assert!(world.sim.block_on(join(attempt, connect)).0.unwrap().is_some());
     }
@@ -38,10 +35,7 @@ fn an_attempt_waits_for_a_late_node_if_another_refuses_writes() {
 fn an_attempt_waits_for_broken_connections_to_be_reopened() {
     let (world, client) = World::initialised(3);
     client.links.iter().for_each(|link| link.set(Fault::fail(NodeErrorKind::Disconnected, Effect::None)));
-    let reconnect = async {
-        world.sim.sleep(millis(700)).await;
-        client.links.iter().for_each(|link| link.set(Fault::none()));
-    };
+    let reconnect = world.after(millis(700), || client.links.iter().for_each(|link| link.set(Fault::none())));
     assert!(world.sim.block_on(join(client.locks.lock(NAME).try_acquire(), reconnect)).0.unwrap().is_some());
 }
 

@@ -78,8 +78,4 @@ impl Client {
         let log = self.links[0].log();
         log.iter().rev().find(|event| event.op == Op::Acquire).unwrap().owner.unwrap()
     }
-
-    pub(crate) fn asked(&self, node: usize, op: Op) -> usize {
-        self.links[node].log().iter().filter(|event| event.op == op).count()
-    }
 }

@@ -78,8 +78,9 @@ fn holder_with_a_long_ttl_stops_within_the_quarantine_of_another_program() {
 }
 
 #[test]
-fn long_ttl_is_waited_out_after_the_shorter_quarantine_of_another_program() {
-    for rival_starts_after in [Duration::ZERO, DEFAULT * 2] {
+fn long_ttl_is_waited_out_even_after_a_shorter_quarantine() {
+    // Without another program, the rival begins the quarantine itself.
+    for lead_of_other_program in [None, Some(Duration::ZERO), Some(DEFAULT * 2)] {
         let world = World::with_max_ttl(1, LONG_TTL);
         let first = world.client_with(|builder| builder.ttl(LONG_TTL).max_ttl(LONG_TTL));
         let guard = world.wait_for_lock(&first, DEFAULT).unwrap();
@@ -87,8 +88,9 @@ fn long_ttl_is_waited_out_after_the_shorter_quarantine_of_another_program() {
         first.cut(0);
         world.nodes[0].crash_losing_memory();
         let crashed = world.sim.now();
-        let _other_program = world.client_with(|builder| builder.ttl(SHORT_TTL));
-        world.sim.advance(rival_starts_after);
+        let _other_program =
+            lead_of_other_program.map(|_| world.client_with(|builder| builder.ttl(SHORT_TTL)));
+        world.sim.advance(lead_of_other_program.unwrap_or_default());
         let second = world.client_with(|builder| builder.ttl(LONG_TTL));
 
         let _next = world.wait_for_lock(&second, MAX_TTL).unwrap();
@@ -103,20 +105,6 @@ fn long_ttl_needs_no_wait_after_init() {
     let client = world.client_with(|builder| builder.ttl(LONG_TTL));
 
     drop(world.wait_for_lock(&client, SECOND).unwrap());
-}
-
-#[test]
-fn long_ttl_covers_a_holder_that_relies_on_all_of_it() {
-    let world = World::with_max_ttl(1, LONG_TTL);
-    let first = world.client_with(|builder| builder.ttl(LONG_TTL).max_ttl(LONG_TTL));
-    let guard = world.wait_for_lock(&first, DEFAULT).unwrap();
-
-    first.cut(0);
-    world.nodes[0].crash_losing_memory();
-    let second = world.client_with(|builder| builder.ttl(LONG_TTL));
-
-    let _next = world.wait_for_lock(&second, MAX_TTL).unwrap();
-    assert!(!guard.is_valid());
 }
 
 #[test]

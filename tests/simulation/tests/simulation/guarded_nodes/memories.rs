@@ -62,3 +62,18 @@ fn floor_is_read_after_the_quarantine_ends() {
         }
     }
 }
+
+#[test]
+fn every_fleet_size_and_quorum_recovers_from_a_restart() {
+    for (nodes, quorum) in [(1, 1), (2, 2), (4, 3), (5, 4)] {
+        let world = World::fresh(nodes);
+        let client = world.start(world.equal_links(0), |builder| builder.quorum(quorum).init());
+        let token = || world.wait_for_lock(&client, 7 * TTL).unwrap().fencing_token();
+        let before = token();
+
+        // The quorum now needs the restarted node.
+        world.nodes[0].crash_losing_memory();
+        (quorum..nodes).for_each(|node| client.cut(node));
+        assert!(token() > before, "{quorum} of {nodes}");
+    }
+}

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, select};
 use redlock::LockGuard;
 use redlock::node::{Node, ReleaseRequest};
 use redlock::testing::faulty::{Fault, Op};
@@ -27,12 +26,7 @@ fn cancelled_extension_is_released_too() {
     for link in &client.links {
         link.next(Op::Extend, Fault::delay(millis(200), Duration::ZERO));
     }
-    let extending = Box::pin(guard.extend());
-    let Either::Right((_, extending)) = world.sim.block_on(select(extending, world.sim.sleep(millis(5))))
-    else {
-        panic!("it must still be under way");
-    };
-    drop(extending);
+    assert!(world.run_for(millis(5), guard.extend()).is_none());
     drop(guard);
     world.sim.advance(millis(1_000));
     assert_eq!(client.asked(2, Op::Extend), 1);

@@ -4,9 +4,10 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use redlock::node::{AcquireRequest, Effect, Fence, Node, NodeErrorKind, ReleaseRequest};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{AcquireError, Instant, LockName, LockState, Locks, NodeVote, OwnerToken, Ttl};
+use redlock::{AcquireError, Instant, Lock, LockName, LockState, Locks, NodeVote, OwnerToken, Ttl};
 
 use crate::world::{MS, SECOND, World};
 
@@ -40,10 +41,27 @@ fn held_lock_is_busy_at_any_wait_limit() {
 }
 
 #[test]
+fn busy_error_names_the_holder() {
+    let world = World::new(3);
+    let [locks, other] = [(); 2].map(|()| world.client().locks);
+    let _guard = world.within(SECOND, locks.lock("a").description("nightly run").acquire()).unwrap();
+
+    // The last caller never reaches the head of its own process's line.
+    for lock in [other.lock("a").retries(1), other.lock("a"), locks.lock("a")] {
+        let error = world.sim.block_on(lock.wait_at_most(SECOND).acquire()).unwrap_err();
+        let AcquireError::Busy { holder: Some(holding), .. } = &error else { panic!("{error}") };
+        let holder = holding.holder.as_ref().unwrap();
+        assert_eq!(holder.pid, Some(std::process::id()));
+        for part in [&format!("held by {holder} for "), "(nightly run)", " s left ("] {
+            assert!(error.to_string().contains(part), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_short_limit_hides_no_outage() {
     let world = World::new(3);
-    let client = world.client();
-    client.meets(&Fault::delay(5 * MS, 5 * MS));
+    let client = world.distant_client(5);
     let lock = client.locks.lock("a").wait_at_most(3 * MS);
     client.links.iter().take(2).for_each(|link| link.hang());
     let error = world.sim.block_on(lock.acquire()).unwrap_err();
@@ -125,17 +143,26 @@ fn a_wait_limit_that_ends_a_raise_is_no_outage() {
 
 #[test]
 fn a_key_that_is_lost_before_the_raise_shows_no_holder() {
-    let world = with_one_counter_ahead();
-    let client = world.client();
-    client.meets_for(Op::Raise, &Fault::delay(20 * MS, MS));
-    let mut acquiring = Box::pin(client.locks.lock("a").try_acquire());
-    let result = (0..10_000).find_map(|_| {
-        world.sim.advance(MS);
-        world.nodes.iter().for_each(|node| node.evict(&LockName::new("a").unwrap()));
-        acquiring.as_mut().now_or_never()
-    });
-    let error = result.unwrap().unwrap_err();
-    assert!(error.is_unavailable() && !error.is_overloaded(), "{error}");
+    let calls: [fn(Lock) -> BoxFuture<'static, AcquireError>; 2] = [
+        |lock| lock.try_acquire().map(Result::unwrap_err).boxed(),
+        |lock| lock.wait_at_most(200 * MS).acquire().map(Result::unwrap_err).boxed(),
+    ];
+    for call in calls {
+        let world = with_one_counter_ahead();
+        let client = world.client();
+        client.meets_for(Op::Raise, &Fault::delay(20 * MS, MS));
+
+        let mut acquiring = call(client.locks.lock("a"));
+        let error = (0..10_000).find_map(|_| {
+            world.sim.advance(MS);
+            world.nodes.iter().for_each(|node| node.evict(&LockName::new("a").unwrap()));
+            acquiring.as_mut().now_or_never()
+        });
+        assert!(
+            error.as_ref().is_some_and(|error| error.is_unavailable() && !error.is_overloaded()),
+            "{error:?}"
+        );
+    }
 }
 
 #[test]

@@ -56,10 +56,7 @@ fn transfer_of_a_leader_waits_for_its_second_lock() {
     let (locks, effects) = (&client.locks, &Effects::default());
 
     let busy = world.acquire(&other, "credit", 10 * SECOND);
-    let rival = async {
-        world.sim.sleep(5 * SECOND).await;
-        drop(busy);
-    };
+    let rival = world.after(5 * SECOND, || drop(busy));
     let leader =
         locks.election("a").keep_running(|term| async move { transfer(world, locks, &term, effects).await });
 
@@ -232,10 +229,7 @@ fn leader_finishes_its_inner_step_but_begins_no_other() {
         #[expect(unreachable_code, reason = "this names the error")]
         Ok::<(), Failure>(())
     });
-    let retirement = async {
-        world.sim.sleep(500 * MS).await;
-        election.retire();
-    };
+    let retirement = world.after(500 * MS, || election.retire());
 
     world.within(4 * SECOND, join(leader, retirement)).0.unwrap();
     assert_eq!(effects.counts(), (1, 1));
@@ -290,10 +284,7 @@ fn leader_with_an_impossible_step_gives_up_after_three_terms() {
         term.step(SECOND)?.done();
         term.step(HOUR).map(drop)
     });
-    let retirement = async {
-        world.sim.sleep(60 * SECOND).await;
-        election.retire();
-    };
+    let retirement = world.after(60 * SECOND, || election.retire());
 
     let (gave_up, went_on, ()) = world.within(61 * SECOND, join3(gives_up, goes_on, retirement));
     assert!(matches!(gave_up, Err(CampaignError::Step(StepError::TooLong { .. }))), "{gave_up:?}");

@@ -2,17 +2,14 @@
 
 use futures::future::join;
 use redlock::testing::faulty::Op;
-use redlock::{ExtendError, LockGroups, LockGuard, LockState};
+use redlock::{ExtendError, LockGuard, LockState};
 
 use crate::world::{MS, SECOND, World};
 
 /// Lets the lock expire while `next` waits, which must succeed right after the validity.
 fn assert_waits<T, E>(world: &World, guard: LockGuard, next: impl Future<Output = Result<T, E>>) {
     let valid_until = guard.valid_until();
-    let leave = async {
-        world.sim.sleep(10 * MS).await;
-        guard.let_expire();
-    };
+    let leave = world.after(10 * MS, || guard.let_expire());
     assert!(world.within(20 * SECOND, join(next, leave)).0.is_ok());
     assert!((valid_until..valid_until + 300 * MS).contains(&world.sim.now()));
 }
@@ -42,10 +39,8 @@ fn permit_keeps_only_its_slot() {
 #[test]
 fn both_groups_keep_the_lock() {
     let world = World::new(2);
-    let clients =
-        [0, 1].map(|node| world.start(vec![world.equal_links(0).remove(node)], |builder| builder.build()));
-    let group = |name, node: usize| LockGroups::new([(name, clients[node].locks.clone())]).unwrap();
-    let both = LockGroups::changing(&group("east", 0), &group("west", 1)).unwrap().lock("a");
+    let (groups, clients) = world.changing_groups();
+    let both = groups.lock("a");
     for client in &clients {
         assert_waits(&world, world.within(SECOND, both.acquire()).unwrap(), client.locks.lock("a").acquire());
     }

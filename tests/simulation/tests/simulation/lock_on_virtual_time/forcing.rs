@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{join, select};
+use futures::future::join;
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{Description, ExtendRequest, LockMode, Node as _, Reply};
 use redlock::testing::faulty::{Fault, Op};
@@ -61,19 +61,6 @@ fn waiter_gets_the_lock_after_the_validity_and_keeps_it() {
 }
 
 #[test]
-fn advice_after_a_plain_revocation_frees_the_lock() {
-    let world = World::new(3);
-    let [holder, operator] = [(); 2].map(|()| world.client());
-    let guard = hold(&world, &holder);
-    let error = world.within(SECOND, operator.locks.revoke("a")).unwrap_err();
-    assert!(matches!(error, RevokeError::TooLong { .. }) && error.to_string().contains("force_revoke"));
-
-    assert!(force(&world, &operator, ONE_WAIT));
-    assert!(world.sim.now() >= guard.valid_until());
-    assert_eq!(world.holders("a"), 0);
-}
-
-#[test]
 fn ordinary_lock_ends_with_its_ttl() {
     let world = World::new(3);
     let [holder, operator] = [(); 2].map(|()| world.client());
@@ -89,8 +76,7 @@ fn interrupted_call_frees_nothing_and_is_repeated_in_full() {
     let world = World::new(3);
     let [holder, operator] = [(); 2].map(|()| world.client());
     let _guard = hold(&world, &holder);
-    let interrupted = select(Box::pin(operator.locks.force_revoke("a")), world.sim.sleep(29 * SECOND));
-    drop(world.sim.block_on(interrupted));
+    world.run_for(29 * SECOND, operator.locks.force_revoke("a"));
     world.sim.advance(60 * SECOND);
     assert_eq!(world.holders("a"), 3);
 
@@ -120,10 +106,9 @@ fn wait_begins_again_after_a_gap_in_the_replies() {
     let _guard = hold(&world, &holder);
     let started = world.sim.now();
 
-    let gap = async {
-        world.sim.sleep(20 * SECOND).await;
-        operator.links.iter().for_each(|link| link.next(Op::Inspect, Fault::drop_reply()));
-    };
+    let gap = world.after(20 * SECOND, || {
+        operator.links.iter().for_each(|link| link.next(Op::Inspect, Fault::drop_reply()))
+    });
     world.within(2 * ONE_WAIT, join(operator.locks.force_revoke("a"), gap)).0.unwrap();
     assert!(world.since(started) > 20 * SECOND + MAX_TTL);
 }

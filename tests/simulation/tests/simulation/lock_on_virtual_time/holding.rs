@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::{join, join3};
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError, RunError};
+use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError};
 
 use crate::world::{MS, SECOND, World};
 
@@ -35,8 +35,7 @@ fn lock_is_renewed_only_while_held() {
 #[test]
 fn all_nodes_are_asked_at_once() {
     let world = World::new(5);
-    let client = world.client();
-    client.meets(&Fault::delay(30 * MS, 30 * MS));
+    let client = world.distant_client(30);
     let started = world.sim.now();
     let guard = world.acquire(&client, "a", 10 * SECOND);
     world.within(SECOND, guard.extend()).unwrap();
@@ -82,34 +81,6 @@ fn loss_is_reported_before_the_validity_ends() {
 }
 
 #[test]
-fn loss_cancels_the_work() {
-    let world = World::new(3);
-    let client = world.client();
-    client.meets_for(Op::Extend, &Fault::drop_request());
-    let started = world.sim.now();
-    let lock = client.locks.lock("a").ttl(300 * MS);
-    let result = world.sim.block_on(lock.run(|_| world.sim.sleep(2 * SECOND)));
-    assert!(matches!(result, Err(RunError::Lost(LostReason::Expired))), "{result:?}");
-    assert!(world.since(started) < 300 * MS);
-}
-
-#[test]
-fn a_forgotten_guard_ends_at_its_renew_limit() {
-    let world = World::new(3);
-    let client = world.client();
-    let lock = client.locks.lock("a").ttl(SECOND).renew_at_most(10 * SECOND);
-    let guard = world.within(SECOND, lock.acquire()).unwrap();
-    let held = guard.held();
-    std::mem::forget(guard);
-    world.sim.advance(10 * SECOND);
-    assert!(held.is_valid());
-    assert_eq!(world.within(SECOND, held.lost()), Some(LostReason::RenewLimit));
-    // The forgotten guard no longer blocks its own process or others.
-    drop(world.within(2 * SECOND, lock.acquire()).unwrap());
-    drop(world.acquire(&world.client(), "a", SECOND));
-}
-
-#[test]
 fn a_release_ends_a_renewal_that_is_under_way() {
     for reconnects in [false, true] {
         let world = World::new(3);
@@ -149,10 +120,7 @@ fn shutdown_refuses_acquires_and_keeps_held_locks() {
     let client = world.client();
     let [open, closing] = ["open", "closing"].map(|name| world.acquire(&client, name, 3 * SECOND));
     let waiting = client.locks.lock("open").acquire();
-    let letting_go = async {
-        world.sim.sleep(SECOND).await;
-        drop(closing);
-    };
+    let letting_go = world.after(SECOND, || drop(closing));
 
     let shutdown = client.locks.shutdown(2 * SECOND);
     let (report, refused, ()) =

@@ -7,12 +7,6 @@ use redlock::{AcquireError, Lock};
 
 use crate::world::{Client, MS, SECOND, World};
 
-pub(super) fn distant_client(world: &World) -> Client {
-    let client = world.client();
-    client.meets(&Fault::delay(5 * MS, 5 * MS));
-    client
-}
-
 /// Polls a future once, which sends its requests.
 pub(super) fn begin<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
     let mut future = Box::pin(future);
@@ -32,7 +26,7 @@ pub(super) fn run_briefly<F: Future>(world: &World, future: F) -> std::pin::Pin<
 fn a_caller_that_blocks_during_its_acquire_keeps_the_lock() {
     for blocked in [1_000, 1_490, 2_400, 2_950, 2_965, 3_300] {
         let world = World::new(3);
-        let trying = begin(distant_client(&world).locks.lock("a").ttl(3 * SECOND).try_acquire());
+        let trying = begin(world.distant_client(5).locks.lock("a").ttl(3 * SECOND).try_acquire());
         world.sim.advance(blocked * MS);
         let guard = world.within(5 * SECOND, trying).unwrap().unwrap();
         for _ in 0..100 {
@@ -45,7 +39,7 @@ fn a_caller_that_blocks_during_its_acquire_keeps_the_lock() {
 #[test]
 fn a_grant_that_arrived_in_time_beats_the_wait_limit() {
     let world = World::new(3);
-    let acquiring = begin(distant_client(&world).locks.lock("a").wait_at_most(100 * MS).acquire());
+    let acquiring = begin(world.distant_client(5).locks.lock("a").wait_at_most(100 * MS).acquire());
     world.sim.advance(8 * SECOND);
     assert!(world.within(SECOND, acquiring).unwrap().is_valid());
 }
@@ -55,7 +49,7 @@ fn callers_of_a_full_semaphore_share_their_inspections() {
     let world = World::new(1);
     let full = world.client().locks.semaphore("a", 16);
     let _permits = [(); 16].map(|()| world.within(SECOND, full.acquire()).unwrap());
-    let client = distant_client(&world);
+    let client = world.distant_client(5);
     let semaphore = client.locks.semaphore("a", 16).wait_at_most(300 * MS);
     let waiters = join_all((0..1_000).map(|_| semaphore.acquire()));
     let tries = join_all((0..1_000).map(|_| semaphore.try_acquire()));
@@ -128,7 +122,7 @@ fn assert_shutdown_releases<T>(
 fn shutdown_releases_a_round_in_flight() {
     for delay in [0, 7, 20] {
         let world = World::new(3);
-        let client = distant_client(&world);
+        let client = world.distant_client(5);
         let acquiring = begin(client.locks.lock("a").hold_at_least(20 * SECOND).acquire());
         world.sim.advance(delay * MS);
         assert_shutdown_releases(&world, &client, acquiring);
@@ -159,7 +153,7 @@ fn shutdown_releases_a_lease_that_was_handed_over_and_not_taken() {
 #[test]
 fn blocked_caller_gets_its_whole_minimum_hold_time() {
     let world = World::new(3);
-    let job = distant_client(&world).locks.lock("a").hold_at_least(20 * SECOND);
+    let job = world.distant_client(5).locks.lock("a").hold_at_least(20 * SECOND);
     let trying = begin(job.try_acquire());
     world.sim.advance(3 * SECOND);
     drop(world.within(SECOND, trying).unwrap().unwrap());

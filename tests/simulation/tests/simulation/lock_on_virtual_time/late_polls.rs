@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, select};
+use futures::future::BoxFuture;
 use redlock::testing::faulty::Fault;
 use redlock::{AcquireError, Lock, LockGuard, Locks, Permit};
 
-use super::interrupted::{begin, distant_client, run_briefly};
+use super::interrupted::{begin, run_briefly};
 use crate::world::{Client, MS, SECOND, World};
 
 const TTL: Duration = Duration::from_secs(3);
@@ -80,7 +80,7 @@ fn wait_of_rival(world: &World) -> Duration {
 #[test]
 fn unread_grant_blocks_others_for_one_ttl() {
     let world = World::new(3);
-    let _unpolled = begin(lock(&distant_client(&world).locks));
+    let _unpolled = begin(lock(&world.distant_client(5).locks));
     world.sim.advance(10 * MS);
 
     let waited = wait_of_rival(&world);
@@ -115,22 +115,18 @@ fn limits_end_the_locks_of_unpolled_calls_with_further_steps() {
         |locks, limit| limited(locks, "a", limit).once_per(TTL).acquire().map(drop).boxed(),
         |locks, limit| {
             let election = locks.election("a").ttl(TTL);
-            limit
-                .into_iter()
-                .fold(election, redlock::Election::heartbeat_timeout)
-                .campaign()
-                .map(drop)
-                .boxed()
+            let election = limit.into_iter().fold(election, redlock::Election::heartbeat_timeout);
+            election.campaign().map(drop).boxed()
         },
     ];
 
     for (index, call) in calls.into_iter().enumerate() {
         for (limit, holders) in [(None, 3), (Some(TTL), 0)] {
             let world = World::new(3);
-            let mut call = call(&distant_client(&world).locks, limit);
+            let mut call = call(&world.distant_client(5).locks, limit);
 
             // The call reads its grant after 10 ms, and is then left in its second round.
-            world.sim.block_on(select(&mut call, world.sim.sleep(15 * MS)));
+            world.run_for(15 * MS, &mut call);
             world.sim.advance(2 * TTL + SECOND);
 
             assert_eq!(world.holders("a"), holders, "call {index} with the limit {limit:?}");
@@ -142,7 +138,7 @@ fn limits_end_the_locks_of_unpolled_calls_with_further_steps() {
 fn stored_value_is_reported_however_late_its_call_is_polled() {
     for tenths in [4, 6, 9, 15, 30] {
         let world = World::new(3);
-        let locks = distant_client(&world).locks;
+        let locks = world.distant_client(5).locks;
         let election = locks.election("chief").ttl(TTL);
         let leadership = world.sim.block_on(election.campaign()).unwrap();
         let guard = world.sim.block_on(lock(&locks));
@@ -161,7 +157,7 @@ fn stored_value_is_reported_however_late_its_call_is_polled() {
 #[test]
 fn late_extension_within_a_longer_inherited_validity_is_repeated() {
     let world = World::new(3);
-    let locks = distant_client(&world).locks;
+    let locks = world.distant_client(5).locks;
     let holder = world.sim.block_on(locks.lock("a").ttl(10 * TTL).acquire()).unwrap();
     let waiter = begin(lock(&locks));
     drop(holder);
@@ -176,7 +172,7 @@ fn late_extension_within_a_longer_inherited_validity_is_repeated() {
 /// Starts a call that waits for a second at most, and polls it until its first round has ended.
 fn limited_waiter(world: &World, client: &Client) -> BoxFuture<'static, Result<LockGuard, AcquireError>> {
     let mut waiter = client.locks.lock("a").ttl(TTL).wait_at_most(SECOND).acquire().boxed();
-    world.sim.block_on(select(&mut waiter, world.sim.sleep(15 * MS)));
+    world.run_for(15 * MS, &mut waiter);
     waiter
 }
 
@@ -229,7 +225,7 @@ fn late_waiter_still_names_a_holder_or_an_outage_that_lasts() {
     let _holder = world.sim.block_on(lock(&world.client().locks));
     let cut_off = world.client();
     cut_off.meets(&Fault::refuse());
-    let waiters = [&distant_client(&world), &cut_off].map(|client| limited_waiter(&world, client));
+    let waiters = [&world.distant_client(5), &cut_off].map(|client| limited_waiter(&world, client));
 
     world.sim.advance(2 * TTL);
     let [busy, unavailable] = waiters.map(|waiter| world.within(SECOND, waiter).unwrap_err().to_string());
@@ -244,14 +240,14 @@ fn slightly_late_timer_does_not_hide_the_cause_of_a_long_wait() {
     let holder = world.sim.block_on(lock(&world.client().locks));
     let dead = world.client();
     let mut dead_waiter = lock(&dead.locks);
-    world.sim.block_on(select(&mut dead_waiter, world.sim.sleep(15 * MS)));
+    world.run_for(15 * MS, &mut dead_waiter);
     dead.env.crash();
     drop(holder);
     world.sim.advance(MS);
 
     let client = world.client();
     let mut waiter = client.locks.lock("a").ttl(TTL).wait_at_most(SECOND).acquire().boxed();
-    world.sim.block_on(select(&mut waiter, world.sim.sleep(999 * MS)));
+    world.run_for(999 * MS, &mut waiter);
     world.sim.advance(21 * MS);
     let text = world.within(SECOND, waiter).unwrap_err().to_string();
 
@@ -263,9 +259,9 @@ fn short_wait_blames_the_executor_only_for_a_long_delay() {
     for (delay, is_blamed) in [(20 * MS, false), (49 * MS, false), (60 * MS, true)] {
         let world = World::new(3);
         let holder = world.sim.block_on(lock(&world.client().locks));
-        let client = distant_client(&world);
+        let client = world.distant_client(5);
         let mut waiter = client.locks.lock("a").ttl(TTL).wait_at_most(40 * MS).acquire().boxed();
-        world.sim.block_on(select(&mut waiter, world.sim.sleep(15 * MS)));
+        world.run_for(15 * MS, &mut waiter);
 
         drop(holder);
         world.sim.advance(25 * MS + delay);
@@ -280,7 +276,7 @@ fn lock_that_is_released_at_the_limit_is_reported_as_free() {
     let world = World::new(3);
     let holder = world.sim.block_on(lock(&world.client().locks));
     let began = world.sim.now();
-    let waiter = limited_waiter(&world, &distant_client(&world));
+    let waiter = limited_waiter(&world, &world.distant_client(5));
 
     drop(holder);
     world.sim.advance(SECOND - world.since(began));

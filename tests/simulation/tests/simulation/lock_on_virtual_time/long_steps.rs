@@ -9,7 +9,7 @@ use crate::world::{HOUR, MS, SECOND, World};
 #[test]
 fn steps_that_arrive_together_share_one_round() {
     let world = World::new(3);
-    let client = world.start(world.equal_links(1), |builder| builder.build());
+    let client = world.distant_client(1);
     let guard = world.acquire(&client, "a", 10 * SECOND);
 
     let steps =

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{Either, join, join_all, select, try_join_all};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{AcquireError, Lock, LockGroups, LockGuard};
+use redlock::{AcquireError, Lock, LockGuard};
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
 
@@ -19,11 +19,6 @@ fn name(number: usize) -> String {
 
 fn numbered(client: &Client, numbers: impl IntoIterator<Item = usize>) -> Vec<Lock> {
     numbers.into_iter().map(|number| client.locks.lock(name(number))).collect()
-}
-
-async fn release_after(world: &World, time: Duration, guard: LockGuard) {
-    world.sim.sleep(time).await;
-    drop(guard);
 }
 
 fn time_for_200(
@@ -151,7 +146,7 @@ fn busy_names_cause_linear_work() {
     let guards = world.within(SECOND, Lock::acquire_each(numbered(&rival, (1..60).step_by(2)))).unwrap();
 
     let releases =
-        guards.into_iter().zip(1..).map(|(guard, turn)| release_after(&world, turn * 200 * MS, guard));
+        guards.into_iter().zip(1..).map(|(guard, turn)| world.after(turn * 200 * MS, || drop(guard)));
     world.within(HOUR, join(Lock::acquire_each(numbered(&client, 0..60)), join_all(releases))).0.unwrap();
 
     let rounds = client.arrivals(Op::Acquire).len();
@@ -219,7 +214,7 @@ fn call_that_is_dropped_at_any_time_leaves_no_key_or_ticket() {
             let raced = select(Box::pin(Lock::acquire_all(locks)), world.sim.sleep(millis * MS)).await;
             assert!(matches!(raced, Either::Right(_)), "the call has ended within {millis} ms");
         };
-        world.within(SECOND, join(call, release_after(&world, 120 * MS, guard)));
+        world.within(SECOND, join(call, world.after(120 * MS, || drop(guard))));
 
         // A key or a ticket would last far longer.
         world.within(100 * MS, Lock::acquire_each(numbered(&other, 0..6))).unwrap();
@@ -237,7 +232,7 @@ fn early_names_are_valid_after_a_wait_beyond_their_ttl() {
         let locks =
             numbered(&client, 0..6).into_iter().map(|lock| lock.ttl(2 * SECOND).renew_at_most(renew_limit));
         let (guards, ()) =
-            world.within(HOUR, join(Lock::acquire_all(locks), release_after(&world, 5 * SECOND, guard)));
+            world.within(HOUR, join(Lock::acquire_all(locks), world.after(5 * SECOND, || drop(guard))));
 
         let guards = guards.unwrap();
         assert!(guards.iter().all(|guard| guard.held().is_valid()));
@@ -251,7 +246,7 @@ fn assert_busy_at_the_limit(world: &World, rival: &Client, call: impl AsyncFn() 
     let mut errors = Vec::new();
     for millis in (900..1_000).step_by(7) {
         let guard = world.acquire(rival, "000", 30 * SECOND);
-        errors.extend(world.within(HOUR, join(call(), release_after(world, millis * MS, guard))).0);
+        errors.extend(world.within(HOUR, join(call(), world.after(millis * MS, || drop(guard)))).0);
         world.sim.advance(SECOND);
     }
 
@@ -286,11 +281,10 @@ fn used_up_wait_is_busy_if_a_later_name_fails_first() {
 #[test]
 fn wait_that_rivals_used_up_in_one_group_is_busy() {
     let world = World::new(2);
-    let [east, west, rival] = [0, 1, 0]
-        .map(|node| world.start(vec![world.equal_links(10).remove(node)], |builder| builder.build()));
-    let old = LockGroups::new([("east", east.locks.clone())]).unwrap();
-    let new = LockGroups::new([("west", west.locks.clone())]).unwrap();
-    let lock = LockGroups::changing(&old, &new).unwrap().lock("000").wait_at_most(SECOND);
+    let (groups, clients) = world.changing_groups();
+    clients.iter().for_each(|client| client.meets(&Fault::delay(10 * MS, 10 * MS)));
+    let rival = world.start(vec![world.equal_links(10).remove(0)], |builder| builder.build());
+    let lock = groups.lock("000").wait_at_most(SECOND);
 
     assert_busy_at_the_limit(&world, &rival, async || lock.acquire().await.err());
 }
@@ -304,6 +298,6 @@ fn outage_after_a_rival_is_unavailable() {
     let guard = world.acquire(&world.client(), "a", 30 * SECOND);
 
     let call = Lock::acquire_each([client.locks.lock("a").wait_at_most(SECOND), cut_off.locks.lock("b")]);
-    let error = world.within(HOUR, join(call, release_after(&world, 500 * MS, guard))).0.unwrap_err();
+    let error = world.within(HOUR, join(call, world.after(500 * MS, || drop(guard)))).0.unwrap_err();
     assert!(error.readiness().is_some(), "{error}");
 }

@@ -8,8 +8,7 @@ use crate::world::{Client, HOUR, MS, SECOND, World};
 /// Clients that are each near one node, and 10 ms from the others. The last node may have a fault.
 fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client> {
     let client = |index: usize| {
-        let client = world.client();
-        client.meets(&Fault::delay(10 * MS, 10 * MS));
+        let client = world.distant_client(10);
         client.links[index % world.nodes.len()].set(Fault::delay(MS / 10, MS / 10));
         if let Some(fault) = last_node {
             client.links.last().unwrap().set(fault.clone());

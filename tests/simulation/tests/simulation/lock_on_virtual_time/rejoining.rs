@@ -2,17 +2,12 @@
 //! itself.
 
 use std::pin::pin;
-use std::time::Duration;
 
-use futures::future::{join_all, select};
+use futures::future::join_all;
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
 
-use crate::world::{Client, HOUR, MS, SECOND, World};
-
-fn run_for(world: &World, time: Duration, calls: impl Future + Unpin) {
-    world.within(HOUR, select(calls, world.sim.sleep(time)));
-}
+use crate::world::{Client, MS, SECOND, World};
 
 fn waiters(world: &World) -> Option<usize> {
     world.within(MS, world.client().locks.look("a")).unwrap().waiters()
@@ -24,10 +19,10 @@ fn waiter_rejoins_within_a_poll_after_a_closed_connection() {
     let _held = world.acquire(&world.client(), "a", 10 * SECOND);
     let client = world.client();
     let mut waiting = pin!(client.locks.lock("a").acquire());
-    run_for(&world, 100 * MS, &mut waiting);
+    world.run_for(100 * MS, &mut waiting);
 
     client.links.iter().for_each(|link| link.break_connection());
-    run_for(&world, 20 * MS, &mut waiting);
+    world.run_for(20 * MS, &mut waiting);
     assert_eq!(client.arrivals(Op::Release).len(), 3, "the waiter has not left the queue");
     assert_eq!(waiters(&world), Some(1));
 }
@@ -45,12 +40,12 @@ fn waiter_stays_out_while_a_majority_rejects_its_rounds() {
     client.links[2].set_for(Op::Acquire, full.with_delay(MS, MS));
 
     let mut waiting = pin!(client.locks.lock("a").acquire());
-    run_for(&world, 30 * SECOND, &mut waiting);
+    world.run_for(30 * SECOND, &mut waiting);
     assert!(client.arrivals(Op::Acquire).len() <= 3 * 6);
     assert_eq!(waiters(&world), Some(0));
 
     client.meets(&Fault::none());
-    run_for(&world, 12 * SECOND, &mut waiting);
+    world.run_for(12 * SECOND, &mut waiting);
     assert_eq!(waiters(&world), Some(1));
 }
 
@@ -65,10 +60,10 @@ fn callers_with_retries_regain_the_rank_of_the_first() {
         client.locks.lock("a").retries(1_000).acquire().await.unwrap().fencing_token()
     };
     let mut calls = join_all([(&service, 0), (&other, 100), (&service, 200)].map(&token));
-    run_for(&world, 300 * MS, &mut calls);
+    world.run_for(300 * MS, &mut calls);
 
     service.meets_for(Op::Watch, &Fault::refuse());
-    run_for(&world, 300 * MS, &mut calls);
+    world.run_for(300 * MS, &mut calls);
     service.meets(&Fault::none());
 
     let tokens = world.within(2 * SECOND, calls);

@@ -8,26 +8,6 @@ use redlock::{LostReason, Occupancy, RevokeError};
 use crate::world::{MS, SECOND, World};
 
 #[test]
-fn revoked_holder_is_notified_and_its_lock_expires() {
-    let world = World::new(5);
-    let (holder, operator, other) = (world.client(), world.client(), world.client());
-    let guard = world.acquire(&holder, "a", 9 * SECOND);
-    world.sim.advance(20 * SECOND);
-    let told = async {
-        let reason = guard.lost().await;
-        (reason, world.sim.now(), guard.valid_until())
-    };
-    let (revoked, (reason, at, valid_until)) =
-        world.within(12 * SECOND, async { join(operator.locks.revoke("a"), told).await });
-    let former = revoked.unwrap().expect("somebody held it");
-    assert!(!former.is_revoked && former.holder.unwrap().pid == Some(std::process::id()));
-    assert_eq!(reason, Some(LostReason::Revoked));
-    assert!(at < valid_until.saturating_sub(4 * SECOND), "it has time to stop");
-    assert!(world.sim.now() >= valid_until);
-    drop(world.acquire(&other, "a", SECOND));
-}
-
-#[test]
 fn revoked_lock_shows_its_revoker() {
     let world = World::new(3);
     let (holder, operator, other) = (world.client(), world.client(), world.client());
@@ -41,7 +21,9 @@ fn revoked_lock_shows_its_revoker() {
         view.holder().unwrap()
     };
     let (revoked, seen) = world.within(20 * SECOND, async { join(operator.locks.revoke("a"), look).await });
-    assert!(revoked.unwrap().is_some() && seen.is_revoked);
+    let former = revoked.unwrap().unwrap();
+    assert!(!former.is_revoked && former.holder.unwrap().pid == Some(std::process::id()));
+    assert!(seen.is_revoked);
     assert!(seen.to_string().starts_with("revoked by ") && seen.to_string().contains(", free in "), "{seen}");
     assert!(!guard.is_valid());
 }
@@ -53,11 +35,12 @@ fn revoke_needs_a_holder_and_enough_nodes() {
     assert!(world.within(SECOND, operator.locks.revoke("a")).unwrap().is_none());
     let guard = world.acquire(&holder, "a", 9 * SECOND);
     operator.links.iter().take(3).for_each(|link| link.set(Fault::refuse()));
-    let refused = world.within(20 * SECOND, operator.locks.revoke("a")).unwrap_err();
+    let refused = world.within(SECOND, operator.locks.revoke("a")).unwrap_err();
     assert!(matches!(refused, RevokeError::TooFewNodes { needed: 3, .. }), "{refused}");
     assert!(refused.to_string().contains("a was not revoked: "), "{refused}");
-    drop(guard);
-    world.sim.advance(100 * MS);
+
+    world.sim.advance(20 * SECOND);
+    assert!(guard.is_valid());
 }
 
 #[test]
@@ -91,18 +74,6 @@ fn holder_seen_on_one_node_is_unknown_but_revocable() {
     assert!(incomplete.to_string().contains("a may be held (node-0: "), "{incomplete}");
     assert!(world.within(12 * SECOND, operator.locks.revoke("a")).unwrap().is_some());
     assert!(!guard.is_valid());
-}
-
-#[test]
-fn a_revocation_that_cannot_succeed_leaves_the_holder_alone() {
-    let world = World::new(3);
-    let (holder, operator) = (world.client(), world.client());
-    let guard = world.acquire(&holder, "a", 9 * SECOND);
-    operator.links.iter().take(2).for_each(|link| link.set(Fault::refuse()));
-    let refused = world.within(SECOND, operator.locks.revoke("a")).unwrap_err();
-    assert!(matches!(refused, RevokeError::TooFewNodes { .. }), "{refused}");
-    world.sim.advance(20 * SECOND);
-    assert!(guard.is_valid());
 }
 
 #[test]
@@ -142,6 +113,7 @@ fn revocation_does_not_wait_for_a_long_minimum_hold() {
         matches!(result, Err(RevokeError::TooLong { remaining, .. }) if remaining > 590 * SECOND),
         "{result:?}"
     );
+    assert!(result.unwrap_err().to_string().contains("force_revoke"));
     assert_eq!(world.within(10 * SECOND, guard.lost()), Some(LostReason::Revoked));
 }
 

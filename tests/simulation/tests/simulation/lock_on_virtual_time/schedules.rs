@@ -26,7 +26,7 @@ struct Starts(Arc<Mutex<Vec<Instant>>>);
 
 impl Starts {
     fn replica(&self, world: &World, lock: impl FnOnce(Lock) -> Lock, job: Job) -> Client {
-        let client = world.start(world.equal_links(1), |builder| builder.build());
+        let client = world.distant_client(1);
         let starts = self.clone();
         let replica = lock(client.locks.lock("a").once_per(PERIOD)).keep_running(move |held| {
             starts.0.lock().unwrap().push(held.acquired_at());
@@ -171,7 +171,7 @@ fn job_that_can_never_run_ends_the_loop() {
 #[test]
 fn timer_that_equals_the_period_runs_at_every_tick() {
     let world = World::new(3);
-    let client = world.start(world.equal_links(1), |builder| builder.build());
+    let client = world.distant_client(1);
     let job = client.locks.lock("a").once_per(PERIOD);
     let first_tick = world.sim.now();
 

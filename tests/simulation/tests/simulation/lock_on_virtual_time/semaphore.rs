@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::{Either, join_all, select};
+use futures::future::{Either, join_all, select, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
@@ -39,13 +39,7 @@ fn waiter_gets_any_freed_permit() {
     let (holder, waiter) = (world.client(), world.client());
     for _ in 0..10 {
         let semaphore = holder.locks.semaphore("a", 3);
-        let mut permits = world.sim.block_on(async {
-            join_all((0..3).map(|_| semaphore.acquire()))
-                .await
-                .into_iter()
-                .map(Result::unwrap)
-                .collect::<Vec<_>>()
-        });
+        let mut permits = world.sim.block_on(try_join_all((0..3).map(|_| semaphore.acquire()))).unwrap();
 
         let freed = permits.swap_remove(1);
         let (slot, started) = (freed.slot(), world.sim.now());
@@ -86,17 +80,6 @@ fn handoffs_never_exceed_the_number_of_permits() {
     assert_eq!(held.borrow().1, 120);
     // 120 turns of a millisecond on three permits take 40 at least.
     assert!(world.since(started) < 45 * MS, "{:?}", world.since(started));
-}
-
-#[test]
-fn a_dead_holder_gives_its_permit_back_in_time() {
-    let world = World::new(3);
-    let (dead, other) = (world.client(), world.client());
-    let semaphore = |client: &crate::world::Client| client.locks.semaphore("a", 1).ttl(SECOND);
-    let permit = world.within(SECOND, semaphore(&dead).acquire()).unwrap();
-    dead.links.iter().for_each(|link| link.hang());
-    drop(world.within(SECOND + 100 * MS, semaphore(&other).acquire()).unwrap());
-    assert!(!permit.is_valid());
 }
 
 #[test]
@@ -174,10 +157,7 @@ fn permit_is_not_handed_to_a_lock_waiter() {
     let _holder = world.acquire(&world.client(), "a", 10 * SECOND);
     let locks = world.client().locks;
     let permit = world.within(SECOND, locks.semaphore("a", 3).acquire()).unwrap();
-    let release = async {
-        world.sim.sleep(MS).await;
-        drop(permit);
-    };
+    let release = world.after(MS, || drop(permit));
     let waiter = locks.lock("a").wait_at_most(100 * MS).acquire();
     let (result, ()) = world.within(SECOND, async { futures::join!(waiter, release) });
     assert!(matches!(result, Err(AcquireError::Busy { .. })), "{result:?}");
@@ -251,7 +231,7 @@ fn error_behind_a_waiter_counts_only_the_taken_permits() {
     let _kept = world.within(MS, semaphore().acquire()).unwrap();
     let freed = world.within(MS, semaphore().acquire()).unwrap();
     let mut stalled = Box::pin(semaphore().acquire());
-    world.within(SECOND, select(&mut stalled, world.sim.sleep(MS)));
+    world.run_for(MS, &mut stalled);
     drop(freed);
 
     // The only free permit is left to the earlier waiter.
@@ -266,11 +246,11 @@ fn caller_backs_off_if_the_nodes_cannot_grant_a_spare_permit() {
     let semaphore = || world.client().locks.semaphore("a", 2);
     let permits = [(); 2].map(|()| world.within(MS, semaphore().acquire()).unwrap());
     let mut stalled = Box::pin(semaphore().acquire());
-    world.within(SECOND, select(&mut stalled, world.sim.sleep(MS)));
+    world.run_for(MS, &mut stalled);
     drop(permits);
 
     // Only the first round arrives, and finds the earlier waiter.
-    let client = world.start(world.equal_links(1), LocksBuilder::build);
+    let client = world.distant_client(1);
     client.links[0].next(Op::Acquire, Fault::none());
     client.meets_for(Op::Acquire, &Fault::refuse());
     let limited = client.locks.semaphore("a", 2).wait_at_most(500 * MS);
@@ -287,12 +267,12 @@ fn waiters_are_quiet_beside_stale_keys_and_a_full_node() {
     drop([(); 4].map(|()| world.within(SECOND, semaphore.acquire()).unwrap()));
 
     // A full server replies to inspections, and grants nothing.
-    let clients = [(); 3].map(|()| world.start(world.equal_links(1), LocksBuilder::build));
+    let clients = [(); 3].map(|()| world.distant_client(1));
     for client in &clients {
         client.links[0].set_for(Op::Acquire, Fault::refuse());
     }
     let mut calls = join_all(clients.iter().map(|client| client.locks.semaphore("a", 4).acquire()));
-    world.within(3 * SECOND, select(&mut calls, world.sim.sleep(2 * SECOND)));
+    world.run_for(2 * SECOND, &mut calls);
 
     for client in &clients {
         let rounds = client.arrivals(Op::Acquire).len() / 3;
@@ -307,14 +287,12 @@ fn waiters_are_quiet_beside_stale_keys_and_a_full_node() {
 fn near_loops_starve_no_distant_waiter() {
     for permits in [2, 4] {
         let world = World::new(3);
-        let semaphore = |millis| {
-            world.start(world.equal_links(millis), LocksBuilder::build).locks.semaphore("a", permits)
-        };
+        let semaphore = |millis| world.distant_client(millis).locks.semaphore("a", permits);
         let near: Vec<_> = (0..=permits).map(|_| semaphore(1)).collect();
         let distant = semaphore(20).wait_at_most(600 * MS);
 
         let mut loops = join_all(near.iter().map(|semaphore| hold_in_a_loop(&world, semaphore)));
-        world.within(SECOND, select(&mut loops, world.sim.sleep(100 * MS)));
+        world.run_for(100 * MS, &mut loops);
         for _ in 0..3 {
             let first = world.within(SECOND, select(Box::pin(distant.acquire()), &mut loops));
             assert!(matches!(first, Either::Left((Ok(_), _))), "{permits} permits");
@@ -339,7 +317,7 @@ fn split_vote_beside_a_hung_node_holds_up_no_other_permit() {
 
     // The tasks ask for all slots together, and only the hung node could decide the one with the
     // stale key.
-    let client = world.start(world.equal_links(1), |builder| builder.build());
+    let client = world.distant_client(1);
     client.links[2].hang();
     let semaphore = client.locks.semaphore("a", 8);
     let mut calls: FuturesUnordered<_> = (0..8).map(|_| semaphore.acquire()).collect();

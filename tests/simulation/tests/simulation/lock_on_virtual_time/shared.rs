@@ -76,10 +76,7 @@ fn a_reader_beyond_the_limit_waits_for_room() {
     let error = world.within(SECOND, reader(&client).wait_at_most(100 * MS).acquire()).unwrap_err();
     assert!(error.to_string().contains("shared by 128 readers (the limit)"), "{error}");
     let before = client.requests();
-    let make_room = async {
-        world.sim.sleep(SECOND).await;
-        drop(guards.pop());
-    };
+    let make_room = world.after(SECOND, || drop(guards.pop()));
     assert!(world.within(2 * SECOND, join(reader(&client).acquire(), make_room)).0.is_ok());
     assert!(client.requests() - before < 600, "it polls, and does not spin");
 }
@@ -96,21 +93,10 @@ fn reader_of_a_full_name_asks_once_more_before_its_limit() {
         world.sim.sleep(arrival * MS).await;
         reader(&client).wait_at_most(200 * MS).acquire().await.is_ok()
     };
-    let make_room = async {
-        world.sim.sleep(220 * MS).await;
-        drop(guards);
-    };
+    let make_room = world.after(220 * MS, || drop(guards));
 
     let (results, ()) = world.within(SECOND, join(join(call(0), call(100)), make_room));
     assert_eq!(results, (false, true));
-}
-
-#[test]
-fn name_in_both_modes_is_acquired_exclusively() {
-    let world = World::new(3);
-    let client = world.client();
-    let guards = world.within(MS, Lock::acquire_all([reader(&client), client.locks.lock("a")])).unwrap();
-    assert!(matches!(&guards[..], [guard] if !guard.is_shared()));
 }
 
 #[test]

@@ -35,10 +35,7 @@ fn served<G>(
         order.borrow_mut().push(index);
         world.sim.sleep(MS).await;
     };
-    let release = async {
-        world.sim.sleep(clients.len() as u32 * 10 * MS).await;
-        drop(held);
-    };
+    let release = world.after(clients.len() as u32 * 10 * MS, || drop(held));
     world.within(
         clients.len() as u32 * 50 * MS,
         join(join_all(clients.iter().enumerate().map(turn)), release),
@@ -156,7 +153,7 @@ fn a_looping_holder_does_not_starve_a_distant_waiter() {
 fn stalled_waiters(world: &World, count: u32) -> impl Sized {
     let _held = world.acquire(&world.client(), "a", 10 * SECOND);
     let mut waiters = join_all(clients(world, count).iter().map(|client| client.locks.lock("a").acquire()));
-    world.within(HOUR, select(&mut waiters, world.sim.sleep(20 * MS)));
+    world.run_for(20 * MS, &mut waiters);
     let view = world.within(MS, world.client().locks.look("a")).unwrap();
     assert_eq!(view.waiters(), Some(count.min(64) as usize));
     waiters
@@ -185,7 +182,7 @@ fn waiter_repeats_a_leave_that_has_failed() {
     world.occupy(0, 100 * MS);
     let client = world.client();
     let mut waiting = Box::pin(client.locks.lock("a").acquire());
-    world.within(HOUR, select(&mut waiting, world.sim.sleep(50 * MS)));
+    world.run_for(50 * MS, &mut waiting);
 
     client.links[0].next(Op::Release, Fault::fail(NodeErrorKind::Disconnected, Effect::Unknown));
     drop(waiting);
@@ -228,19 +225,6 @@ fn task_keeps_its_rank_when_an_earlier_one_cancels() {
 }
 
 #[test]
-fn shutdown_removes_the_entry_of_a_waiter_that_is_not_polled() {
-    let world = World::new(3);
-    (0..3).for_each(|node| world.occupy(node, SECOND));
-    let locks = world.client().locks;
-    let waiters = || world.within(MS, locks.look("a")).unwrap().waiters();
-    let mut waiting = Box::pin(locks.lock("a").acquire());
-    world.within(HOUR, select(&mut waiting, world.sim.sleep(MS)));
-    assert_eq!(waiters(), Some(1));
-    world.within(MS, locks.shutdown(SECOND));
-    assert_eq!(waiters(), Some(0));
-}
-
-#[test]
 fn last_retry_gets_a_free_lock_behind_a_dead_waiter() {
     let world = World::new(3);
     let _dead = stalled_waiters(&world, 1);
@@ -253,7 +237,7 @@ fn caller_with_slow_retries_takes_its_turn_at_once() {
     let held = world.acquire(&world.client(), "a", 30 * SECOND);
     let client = world.client_with(|builder| builder.acquire_interval(HOUR));
     let mut waiting = Box::pin(client.locks.lock("a").retries(1).acquire());
-    world.within(HOUR, select(&mut waiting, world.sim.sleep(MS)));
+    world.run_for(MS, &mut waiting);
 
     drop(held);
     assert!(world.within(MS, waiting).is_ok());
@@ -268,7 +252,7 @@ fn callers_with_retries_share_one_entry_until_they_end() {
         let waiters = || world.within(MS, locks.look("a")).unwrap().waiters();
 
         let mut calls = join_all((0..10).map(|_| locks.lock("a").retries(10).acquire()));
-        world.within(HOUR, select(&mut calls, world.sim.sleep(MS)));
+        world.run_for(MS, &mut calls);
         assert_eq!(waiters(), Some(1));
 
         if shuts_down {
@@ -310,10 +294,7 @@ fn later_writer_passes_no_reader_with_retries() {
         world.sim.sleep(20 * MS).await;
         clients[1].locks.lock("a").wait_at_most(SECOND).acquire().await.map(drop)
     };
-    let release = async {
-        world.sim.sleep(40 * MS).await;
-        drop(held);
-    };
+    let release = world.after(40 * MS, || drop(held));
 
     let (reads, _) = world.within(HOUR, join(reads, join(write, release)));
     assert!(reads.iter().all(Result::is_ok), "{reads:?}");

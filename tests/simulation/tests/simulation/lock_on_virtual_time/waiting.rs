@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{join, join_all, select};
+use futures::future::{join, join_all};
 use redlock::config::Config;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGuard};
@@ -261,7 +261,7 @@ fn polling_standbys_leave_the_spare_node_to_the_holder() {
     let mut waiting = join_all(standbys.iter().map(|standby| standby.locks.lock("a").acquire()));
 
     // The first renewal restores the key, so the holder can lose another node.
-    world.within(HOUR, select(&mut waiting, world.sim.sleep(1_200 * MS)));
+    world.run_for(1_200 * MS, &mut waiting);
     let renewed_at = holder.arrivals(Op::Extend)[0];
     for standby in &standbys {
         assert!(
@@ -269,7 +269,7 @@ fn polling_standbys_leave_the_spare_node_to_the_holder() {
         );
     }
     holder.links[0].hang();
-    world.within(HOUR, select(&mut waiting, world.sim.sleep(1_500 * MS)));
+    world.run_for(1_500 * MS, &mut waiting);
     assert!(held.remaining() > 2 * SECOND, "{:?}", held.remaining());
 }
 

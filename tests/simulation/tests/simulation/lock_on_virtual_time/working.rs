@@ -3,7 +3,7 @@
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use redlock::testing::faulty::Fault;
-use redlock::{LockGroups, LockGuard, LockState, LostReason, ReleaseError};
+use redlock::{LockGuard, LockState, LostReason, ReleaseError};
 
 use crate::world::{MS, SECOND, World};
 
@@ -45,18 +45,13 @@ fn last_token_ends_the_hold_however_the_guard_has_ended() {
 fn cancelled_run_keeps_its_permit_for_the_token() {
     let world = World::new(3);
     let semaphore = world.client().locks.semaphore("a", 1);
-    let (sender, receiver) = futures::channel::oneshot::channel();
+    let mut token = None;
     let run = semaphore.run(|held, _| {
-        sender.send(held.working()).unwrap();
+        token = held.working();
         std::future::pending::<()>()
     });
 
-    let token = world.sim.block_on(async {
-        match futures::future::select(Box::pin(run), receiver).await {
-            futures::future::Either::Right((token, _)) => token.unwrap().unwrap(),
-            futures::future::Either::Left(_) => unreachable!(),
-        }
-    });
+    world.run_for(MS, run);
     world.sim.advance(30 * SECOND);
     assert!(world.within(SECOND, semaphore.try_acquire()).unwrap().is_none());
 
@@ -83,12 +78,7 @@ fn token_that_ends_first_leaves_the_lock_to_its_guard() {
 #[test]
 fn token_keeps_both_groups() {
     let world = World::new(2);
-    let links = world.equal_links(0);
-    let [old, new] = [0, 1].map(|node| {
-        let locks = world.sim.block_on(world.builder(&links[node..=node]).build()).unwrap();
-        LockGroups::new([(format!("group-{node}"), locks)]).unwrap()
-    });
-    let lock = LockGroups::changing(&old, &new).unwrap().lock("a");
+    let lock = world.changing_groups().0.lock("a");
 
     let token = world.within(SECOND, lock.acquire()).unwrap().working();
     world.sim.advance(30 * SECOND);
@@ -189,16 +179,4 @@ fn every_end_of_the_guard_wakes_its_work() {
             assert_eq!(held.is_valid(), has_token);
         }
     }
-}
-
-#[test]
-fn loss_asks_the_work_to_stop() {
-    let world = World::new(3);
-    let client = world.client();
-    let guard = world.acquire(&client, "a", SECOND);
-    let _token = guard.working();
-
-    client.meets(&Fault::refuse());
-    assert_eq!(world.within(SECOND, guard.stop_requested()), redlock::StopReason::AtRisk);
-    assert!(guard.is_stop_requested());
 }

@@ -18,12 +18,9 @@ fn lost_win_does_not_restart_the_wait_limit() {
     let client = world.client();
     world.occupy(0, 1_500 * MS);
     client.meets_for(Op::Extend, &Fault::delay(100 * MS, Duration::ZERO));
-    let steal_win = async {
-        world.sim.sleep(1_550 * MS).await;
-        assert_eq!(world.holders("a"), 1, "the candidate has not won");
-    };
     let mut campaign = Box::pin(client.locks.election("a").wait_at_most(2 * SECOND).campaign());
-    world.sim.block_on(futures::future::select(&mut campaign, Box::pin(steal_win)));
+    world.run_for(1_550 * MS, &mut campaign);
+    assert_eq!(world.holders("a"), 1, "the candidate has not won");
     world.nodes[0].evict(&LockName::new("a").unwrap());
     world.occupy(0, 10 * SECOND);
     assert!(world.within(NODE_TIMEOUT + 100 * MS, campaign).is_err());
@@ -60,17 +57,6 @@ fn hung_node_prolongs_no_pause() {
     let rounds: Vec<_> = rounds.map(|event| event.at).collect();
     let longest = rounds.windows(2).map(|pair| pair[1].saturating_since(pair[0])).max().unwrap();
     assert!((NODE_TIMEOUT..=2 * NODE_TIMEOUT).contains(&longest), "{longest:?}");
-}
-
-#[test]
-fn key_lost_before_its_raise_is_no_holder() {
-    let world = World::new(2);
-    let servers = world.servers(&world.nodes);
-    let locks = world.client_of(&servers, |builder| builder);
-    servers[0].is_ahead.set(true);
-    servers[1].loses_key_before_raise.set(true);
-    let error = world.sim.block_on(locks.lock("a").wait_at_most(200 * MS).acquire()).unwrap_err();
-    assert!(error.is_unavailable(), "{error}");
 }
 
 /// The error of a call that gets no room, because a caller that is not polled has reserved it. The

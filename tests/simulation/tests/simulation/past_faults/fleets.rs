@@ -108,6 +108,22 @@ fn client_without_a_quorum_disturbs_none() {
     assert!(world.is_united() && guard.is_valid());
 }
 
+/// The client cannot tell a dead server from one that completes the quorum of other clients.
+#[test]
+fn two_fleets_without_a_quorum_unite_beside_an_empty_server() {
+    let (world, founder) = World::divided();
+    drop(founder);
+    let client = world.client_without(0);
+    world.sim.advance(3 * TTL);
+    let error = world.sim.block_on(client.locks.lock("a").try_acquire()).unwrap_err();
+    assert!(error.to_string().contains("start an empty server"), "{error}");
+
+    world.nodes[0].crash_losing_memory();
+    client.links[0].set(Fault::none());
+    world.sim.advance(5 * TTL);
+    assert!(world.is_united() && world.acquire(&client, "a", TTL).is_valid());
+}
+
 #[test]
 fn marker_of_a_silent_node_moves_no_other() {
     let world = World::admitted();

@@ -25,7 +25,7 @@ fn shut_down(world: &World, client: &Client, returns: &[(usize, Duration)]) {
 fn release_outlasts_a_reconnect() {
     for (distance, reconnect) in [(0, 100), (0, 380), (20, 300), (100, 1_400)] {
         let world = World::new(3);
-        let client = world.start(world.equal_links(distance), |builder| builder.build());
+        let client = world.distant_client(distance);
         let guard = world.acquire(&client, "a", TTL);
         world.sim.advance(SECOND);
         client.links[0].set(Fault::refuse());

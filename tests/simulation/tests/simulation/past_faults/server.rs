@@ -6,9 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use redlock::backend::memory::MemoryNode;
 use redlock::node::wrapper::NodeWrapper;
-use redlock::node::{
-    AcquireRequest, Examination, Finding, MemoryStatus, Node, NodeFuture, RaiseRequest, Reply, Severity,
-};
+use redlock::node::{Examination, Finding, MemoryStatus, Node, NodeFuture, Severity};
 use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::{Locks, LocksBuilder};
 
@@ -30,7 +28,6 @@ impl Switch {
 /// One address of one client.
 #[derive(Debug)]
 pub(super) struct Server {
-    memory: Arc<MemoryNode>,
     /// The links before and after a move of the address.
     pub(super) links: [Arc<FaultyNode>; 2],
     nodes: [Arc<dyn Node>; 2],
@@ -39,9 +36,6 @@ pub(super) struct Server {
     /// The connection ends after the next preflight checks.
     pub(super) will_disconnect: Switch,
     is_disconnected: Switch,
-    /// Its grants show a higher fencing counter than those of other nodes.
-    pub(super) is_ahead: Switch,
-    pub(super) loses_key_before_raise: Switch,
 }
 
 impl World {
@@ -50,15 +44,12 @@ impl World {
         let server = |(memory, other): (&Arc<MemoryNode>, &Arc<MemoryNode>)| {
             let links = [memory, other].map(|node| FaultyNode::new(node.clone(), self.sim.env()));
             Arc::new(Server {
-                memory: Arc::clone(memory),
                 nodes: links.clone().map(|link| link as Arc<dyn Node>),
                 links,
                 has_moved: Switch::default(),
                 evicts: Switch::default(),
                 will_disconnect: Switch::default(),
                 is_disconnected: Switch::default(),
-                is_ahead: Switch::default(),
-                loses_key_before_raise: Switch::default(),
             })
         };
         self.nodes.iter().zip(others).map(server).collect()
@@ -107,24 +98,5 @@ impl NodeWrapper for Server {
             let evicts = Finding::new("eviction", Severity::Error, "evicts locks when its memory is full");
             Ok(Examination::new(Vec::from_iter(self.evicts.is_on().then_some(evicts))))
         })
-    }
-
-    fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
-        Box::pin(async move {
-            let mut reply = Arc::clone(self.inner()).acquire(request).await?;
-            if let Reply::Granted(grant) = &mut reply
-                && self.is_ahead.is_on()
-            {
-                grant.counter = grant.counter.map(|counter| counter + 1_000);
-            }
-            Ok(reply)
-        })
-    }
-
-    fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        if self.loses_key_before_raise.is_on() {
-            self.memory.evict(&request.name);
-        }
-        Arc::clone(self.inner()).raise(request)
     }
 }
