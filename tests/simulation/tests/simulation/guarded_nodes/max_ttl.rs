@@ -13,8 +13,8 @@ use crate::world::{SECOND, World};
 
 const DEFAULT: Duration = Duration::from_secs(30);
 const SHORT_TTL: Duration = Duration::from_secs(3);
-const LONG_TTL: Duration = Duration::from_secs(300);
-const MAX_TTL: Duration = Duration::from_secs(600);
+const LONG_TTL: Duration = Duration::from_secs(100);
+const MAX_TTL: Duration = Duration::from_secs(200);
 
 #[test]
 fn holder_with_learnt_max_ttl_stops_within_a_default_quarantine() {

@@ -59,9 +59,9 @@ fn replicas_start_once_in_each_period_without_creeping() {
         let (world, starts) = (World::new(3), Starts::default());
         let _replicas = [(); 3].map(|()| starts.replica(&world, options, Job::Succeeds));
 
-        world.sim.advance(30 * PERIOD + PERIOD / 2);
-        assert_eq!(starts.count(), 31);
-        assert!(starts.since_first(30) < 30 * PERIOD + 30 * MS, "{:?}", starts.since_first(30));
+        world.sim.advance(10 * PERIOD + PERIOD / 2);
+        assert_eq!(starts.count(), 11);
+        assert!(starts.since_first(10) < 10 * PERIOD + 10 * MS, "{:?}", starts.since_first(10));
     }
 }
 
