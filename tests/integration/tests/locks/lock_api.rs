@@ -2,7 +2,6 @@
 
 mod blocking;
 mod cancellation;
-mod contenders;
 mod described;
 mod futures;
 mod linger;

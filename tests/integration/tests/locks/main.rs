@@ -11,7 +11,6 @@ mod lock_api;
 mod overload;
 mod queries;
 mod shared;
-mod stalled_leaders;
 mod token_races;
 mod wakeups;
 

@@ -8,38 +8,34 @@ use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
-use redlock::{FencingToken, Held, Locks, Working};
+use redlock::{Held, Instant, Locks, StopReason, Working};
+use redlock_testkit::exclusion::{self, Hold};
 use redlock_testkit::support;
 
 const NAME: &str = "contended";
 const CALLERS_PER_CLIENT: usize = 3;
 const HOLDS_PER_CALLER: usize = 100;
 
-/// The protected resource. It records each use that the lock should have prevented.
+/// The protected resource. It records each hold from its first step to its last.
 #[derive(Default)]
 struct Resource {
-    /// The number of running steps of each hold.
-    users: Mutex<HashMap<FencingToken, usize>>,
-    violations: Mutex<Vec<&'static str>>,
+    holds: Mutex<HashMap<u64, Hold>>,
 }
 
 impl Resource {
-    fn check(&self, condition: bool, violation: &'static str) {
-        if !condition {
-            self.violations.lock().unwrap().push(violation);
-        }
+    fn step(&self, held: &Held) {
+        self.record(held);
+        pause();
+        assert!(held.is_valid(), "a step ran without the lock");
+        self.record(held);
     }
 
-    fn step(&self, held: &Held) {
-        let hold = held.fencing_token().unwrap();
-        *self.users.lock().unwrap().entry(hold).or_default() += 1;
-        pause();
-        self.check(held.is_valid(), "a step ran without the lock");
-
-        let mut users = self.users.lock().unwrap();
-        self.check(users.len() == 1, "two holders overlapped");
-        *users.get_mut(&hold).unwrap() -= 1;
-        users.retain(|_, steps| *steps > 0);
+    fn record(&self, held: &Held) {
+        let token = held.fencing_token().unwrap().get();
+        let mut holds = self.holds.lock().unwrap();
+        let now = Instant::now().as_nanos();
+        let first_step = Hold { name: NAME.to_owned(), time: now..now, token: Some(token) };
+        holds.entry(token).or_insert(first_step).time.end = now;
     }
 }
 
@@ -62,11 +58,8 @@ fn work_with_late_tokens(resource: &Resource, held: &Held) {
 
 /// Runs a last step after the owner has gone.
 fn work_until_stopped(resource: &Resource, held: &Held, _working: Working) {
-    let reason = block_on(held.stop_requested());
-    resource.check(
-        reason == redlock::StopReason::Resigned && held.is_stop_requested(),
-        "the request to stop was wrong",
-    );
+    assert_eq!(block_on(held.stop_requested()), StopReason::Resigned);
+    assert!(held.is_stop_requested());
     resource.step(held);
 }
 
@@ -81,7 +74,7 @@ fn spawn_work<'a>(scope: &'a Scope<'a, '_>, resource: &'a Resource, held: &Held)
         }
     }
 
-    resource.check(!held.is_stop_requested(), "an owner was asked to stop");
+    assert!(!held.is_stop_requested(), "an owner was asked to stop");
     resource.step(held);
 }
 
@@ -119,8 +112,8 @@ fn work_with_a_token_never_overlaps_the_next_holder() {
         }
     });
 
-    let violations = resource.violations.lock().unwrap();
-    assert_eq!(violations.first(), None, "{} violations", violations.len());
+    let holds: Vec<_> = resource.holds.lock().unwrap().values().cloned().collect();
+    exclusion::check(&holds).unwrap();
     for locks in &clients {
         let report = block_on(locks.shutdown(Duration::from_secs(30)));
         assert_eq!((report.open_guards, report.unsettled, report.unprotected_work), (0, 0, 0));

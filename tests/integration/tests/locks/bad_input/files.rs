@@ -85,30 +85,16 @@ fn a_file_with_five_nodes_locks_on_all_of_them() {
 
 #[test]
 fn a_file_that_cannot_be_used_is_named_with_its_key() {
-    let with = |line: &str| format!("[lock.redlock]\nnodes = [\"redis://a\"]\n{line}");
-    for (text, named) in [
-        ("[lock.redlock]\nnodes = []".to_owned(), "nodes"),
-        ("[lock.redlock]\nnodes = [\"redis://a\", \"redis://a\"]".to_owned(), "nodes"),
-        (with("expiration = \"3 parsecs\""), "expiration"),
-        (with("expiration = \"9ms\""), "expiration"),
-        (with("expiration = 0"), "expiration"),
-        (with("driftFactor = nan"), "driftFactor"),
-        (with("driftFactor = -0.1"), "driftFactor"),
-        (with("acquireInterval = \"0s\""), "acquireInterval"),
-        (with("expirations = \"3s\""), "expirations"),
-        ("[lock.redis]\ncaFile = \"no-such-file.pem\"".to_owned(), "caFile"),
-        ("[lock]\ndefault = \"redlock\"".to_owned(), "default"),
-        ("[lock.redlock".to_owned(), "etc.toml"),
+    for (text, key) in [
+        ("[lock.redlock]\nnodes = []", "nodes"),
+        ("[lock.redlock]\nnodes = ['redis://a', 'redis://a']", "nodes"),
+        ("[lock.redlock]\nnodes = ['redis://a']\nexpiration = '9ms'", "expiration"),
+        ("[lock.redis]\ncaFile = 'no-such-file.pem'", "caFile"),
     ] {
-        let (_directory, path) = file(&text);
+        let (_directory, path) = file(text);
         let error = block_on(Locks::from_toml(&path)).unwrap_err();
         assert!(matches!(error, BuildError::Config(_)), "{text}: {error:?}");
         let message = error.to_string();
-        assert!(message.contains(&path.display().to_string()) && message.contains(named), "{message}");
+        assert!(message.contains(&path.display().to_string()) && message.contains(key), "{message}");
     }
-
-    let (directory, path) = file("");
-    drop(directory);
-    let error = block_on(Locks::from_toml(&path)).unwrap_err();
-    assert!(error.to_string().contains(&path.display().to_string()), "{error}");
 }

@@ -1,16 +1,17 @@
 //! Servers that cannot be reached, or are not what they should be.
 
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::time::Duration;
-use std::{io, thread};
 
 use futures::executor::block_on;
 use redlock::BuildError;
+use redlock::config::Config;
 use redlock::node::NodeErrorKind;
 use redlock::testing::servers::{RedisFleet, RedisServer, free_port};
 use redlock_testkit::hostile::{HostileServer, Treatment};
+use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::resolver::Resolver;
-use redlock_testkit::support::{eventually, patient};
+use redlock_testkit::support::{LIMIT, patient, with_timeouts};
 
 use crate::bad_input::{refused, urls};
 
@@ -36,33 +37,29 @@ fn each_unreachable_node_is_named_with_its_reason() {
         assert!(text.contains(&node.to_string()), "{text}");
     }
     assert!(nodes[0].detail.contains("refused"), "{}", nodes[0]);
+    assert!(text.contains("the host no-such-host.invalid does not resolve"), "{text}");
     assert!(nodes[2].detail.contains("no reply"), "{}", nodes[2]);
-}
-
-#[test]
-fn only_an_unreachable_majority_is_an_error() {
-    let fleet = RedisFleet::start(2).unwrap();
-    let [first, second] = [fleet.server(0).url(), fleet.server(1).url()];
-    let [gone, gone_too] = [closed(), closed()].map(|address| format!("redis://{address}"));
-    let locks = block_on(urls([&first, &gone, &second]).build()).unwrap();
-    block_on(block_on(locks.lock("a").acquire()).unwrap().release()).unwrap();
-    let error = refused(urls([&first, &gone, &gone_too]));
-    assert!(matches!(&error, BuildError::NoQuorum { nodes, .. } if nodes.len() == 2), "{error}");
 }
 
 #[test]
 fn a_start_without_quorum_waits_for_nodes_that_come_later() {
     let fleet = RedisFleet::start(3).unwrap();
-    for server in fleet.iter().take(2) {
-        server.kill();
-    }
-    let locks =
-        block_on(patient().restart_guard(false).nodes(fleet.urls()).start_without_quorum().build()).unwrap();
+    fleet.iter().take(2).for_each(RedisServer::kill);
+    let builder = |allowed: bool| {
+        let text = format!(
+            "[lock.redlock]\nnodes = {:?}\nrestartGuard = false\nstartWithoutQuorum = {allowed}",
+            fleet.urls()
+        );
+        with_timeouts(Config::from_toml_str(&text, "lock.toml".as_ref()).unwrap().into_builder().unwrap())
+    };
+
+    let error = refused(builder(false));
+    assert!(matches!(&error, BuildError::NoQuorum { nodes, .. } if nodes.len() == 2), "{error}");
+    let locks = block_on(builder(true).build()).unwrap();
     assert!(block_on(locks.lock("a").try_acquire()).is_err());
-    for server in fleet.iter().take(2) {
-        server.restart().unwrap();
-    }
-    eventually("the nodes are found", || block_on(locks.lock("a").try_acquire()).is_ok());
+
+    fleet.server(0).restart().unwrap();
+    assert!(block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap().is_valid());
 }
 
 #[test]
@@ -90,36 +87,15 @@ fn wrong_password_names_the_node_but_not_the_password() {
     assert!(!format!("{locks:?}").contains("the-right-one"));
 }
 
-/// Starts a relay to `server`, and returns its address. Each of its connections is idle for half a
-/// second before the first requests arrive, all at once.
-fn slow_relay(server: String) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let pass_on = |mut from: TcpStream, mut to: TcpStream| {
-        let _ = io::copy(&mut from, &mut to);
-        let _ = to.shutdown(Shutdown::Both);
-    };
-
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let Ok(upstream) = TcpStream::connect(&server) else { return };
-            thread::sleep(Duration::from_millis(500));
-
-            let requests = client.try_clone().unwrap();
-            let replies = upstream.try_clone().unwrap();
-            thread::spawn(move || pass_on(requests, upstream));
-            thread::spawn(move || pass_on(replies, client));
-        }
-    });
-    address
-}
-
 /// While a connection is idle, Redis shrinks its reply buffer. The errors for the handshake then
 /// exceed the limit for unauthenticated clients, so Redis drops the connection without a reply.
 #[test]
 fn refused_login_is_reported_after_a_slow_connect() {
     let server = RedisServer::options().arg("--requirepass", "the-right-one").start().unwrap();
-    let relay = slow_relay(server.address());
+    let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
+    let idle = Duration::from_millis(500);
+    network.proxy(0, 0).delay(Some(idle..idle), 0);
+    let relay = network.proxy(0, 0).reached_at();
 
     for (login, reason) in [(":a-wrong-one@", "WRONGPASS"), ("", "NOAUTH")] {
         let error = refused(patient().nodes([format!("redis://{login}{relay}")]));

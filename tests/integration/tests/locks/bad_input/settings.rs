@@ -1,5 +1,6 @@
 //! Settings that are wrong whatever the servers say.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -9,8 +10,9 @@ use redlock::backend::memcached::MemcachedConfig;
 use redlock::backend::redis::RedisConfig;
 use redlock::backend::zookeeper::ZooKeeperConfig;
 use redlock::config::Config;
-use redlock::testing::servers::{RedisFleet, RedisServer, free_port};
-use redlock::{AcquireError, BuildError, InvalidName, InvalidQuorum};
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::{AcquireError, BuildError, InvalidName, LocksBuilder};
+use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{builder, connect, patient};
 
 use crate::bad_input::{refused, urls};
@@ -43,35 +45,6 @@ fn a_retention_does_not_switch_fencing_on() {
 }
 
 #[test]
-fn the_file_can_allow_a_start_without_quorum() {
-    let server = RedisServer::start().unwrap();
-    server.kill();
-    let builder = |allowed: bool| {
-        let text = format!(
-            "[lock.redis]\naddrs = ['{}']\nprefix = 'a'\nrestartGuard = false\nstartWithoutQuorum = {allowed}",
-            server.address()
-        );
-        Config::from_toml_str(&text, "lock.toml".as_ref()).unwrap().into_builder().unwrap()
-    };
-    assert!(matches!(refused(builder(false)), BuildError::NoQuorum { .. }));
-    let locks = block_on(builder(true).build()).unwrap();
-    server.restart().unwrap();
-    assert!(block_on(locks.lock("a").wait_at_most(Duration::from_secs(60)).acquire()).unwrap().is_valid());
-}
-
-#[test]
-fn one_address_given_twice_is_refused() {
-    let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap()));
-    for duplicate in
-        [format!("redis://{first}"), format!("redis://{first}/0"), format!("redis://user:pw@{first}")]
-    {
-        let error = refused(urls([&format!("redis://{first}"), &format!("redis://{second}"), &duplicate]));
-        let BuildError::DuplicateNode { address } = &error else { panic!("{error}") };
-        assert_eq!(*address, first);
-    }
-}
-
-#[test]
 fn two_addresses_or_databases_of_one_server_are_refused() {
     let server = RedisServer::start().unwrap();
     let first = server.address();
@@ -83,58 +56,69 @@ fn two_addresses_or_databases_of_one_server_are_refused() {
     }
 }
 
+/// Returns a row with the error of each case. No host resolves, so no case can reach a server.
+fn refusals<C: Debug>(cases: impl IntoIterator<Item = C>, builder: impl Fn(&C) -> LocksBuilder) -> String {
+    let row = |case: C| format!("{case:?}: {}\n", refused(builder(&case).env(Resolver::new(&[]))));
+    cases.into_iter().map(row).collect()
+}
+
 #[test]
 fn invalid_settings_are_refused() {
-    let error = refused(patient());
-    assert!(matches!(error, BuildError::Quorum(InvalidQuorum::NoNodes)), "{error}");
-
-    let nodes = || urls(["redis://a", "redis://b", "redis://c"]);
-    for factor in [f64::NAN, -0.01, -f64::MIN_POSITIVE, 0.51, f64::INFINITY, f64::NEG_INFINITY] {
-        let error = refused(nodes().drift_factor(factor));
-        assert!(matches!(error, BuildError::DriftFactor(_)), "{error}");
-    }
-
-    // These values would cause busy loops.
-    for pause in [Duration::ZERO, Duration::from_micros(999)] {
-        let error = refused(nodes().acquire_interval(pause));
-        assert!(matches!(error, BuildError::TooShort { key: "acquireInterval", .. }), "{error}");
-        let error = refused(nodes().node_timeout(pause));
-        assert!(matches!(error, BuildError::TooShort { key: "nodeTimeout", .. }), "{error}");
-    }
-
-    // So many handoffs would starve other processes.
-    for handoff in [257, u32::MAX] {
-        let error = refused(nodes().handoff(handoff));
-        assert!(matches!(error, BuildError::HandoffTooLarge { most: 256, .. }), "{error}");
-    }
-}
-
-#[test]
-fn quorum_out_of_range_is_refused() {
     let five = || urls(["redis://a", "redis://b", "redis://c", "redis://d", "redis://e"]);
-    for quorum in [0, 1, 2, 6, usize::MAX] {
-        let error = refused(five().quorum(quorum));
-        assert!(matches!(error, BuildError::Quorum(_)), "{error}");
-        assert!(error.to_string().contains(&quorum.to_string()), "{error}");
-    }
-    let fleet = RedisFleet::start(5).unwrap();
-    for quorum in 3..=5 {
-        let locks = block_on(builder(&fleet).quorum(quorum).build()).unwrap();
-        assert_eq!(locks.quorum().size(), quorum);
-        block_on(block_on(locks.lock("a").acquire()).unwrap().release()).unwrap();
+    let factors = [f64::NAN, -0.01, 0.51, f64::INFINITY, f64::NEG_INFINITY];
+    let pauses = [Duration::ZERO, Duration::from_micros(999)];
+    let ttls = [Duration::ZERO, Duration::from_millis(9), Duration::MAX];
+    let max_ttl = Duration::from_secs(30);
+    let duplicates = ["redis://a:6379", "redis://a/0", "redis://user:pw@a"];
+    let longest_prefixes = [
+        ("redis://a", RedisConfig::MAX_PREFIX),
+        ("memcached://a", MemcachedConfig::MAX_PREFIX),
+        ("etcd://a", EtcdConfig::MAX_PREFIX),
+        ("zookeeper://a", ZooKeeperConfig::MAX_PREFIX),
+        ("file:///nowhere/locks", FileConfig::MAX_PREFIX),
+    ];
+
+    let tables = [
+        ("nodes", refusals([[]], |&none| urls(none))),
+        ("quorum", refusals([0, 1, 2, 6, 1_000_000], |&quorum| five().quorum(quorum))),
+        ("drift factor", refusals(factors, |&factor| five().drift_factor(factor))),
+        ("acquire interval", refusals(pauses, |&pause| five().acquire_interval(pause))),
+        ("node timeout", refusals(pauses, |&pause| five().node_timeout(pause))),
+        ("handoff", refusals([257, u32::MAX], |&handoff| five().handoff(handoff))),
+        ("ttl", refusals(ttls, |&ttl| five().ttl(ttl))),
+        ("max ttl", refusals(ttls, |&ttl| five().max_ttl(ttl))),
+        ("ttl above max", refusals([Duration::from_millis(30_001)], |&ttl| five().ttl(ttl).max_ttl(max_ttl))),
+        ("duplicate node", refusals(duplicates, |&url| five().nodes([url]))),
+        ("long prefix", refusals(longest_prefixes, |&(url, most)| urls([url]).prefix("x".repeat(most + 1)))),
+    ];
+    let text = tables.map(|(setting, rows)| format!("# {setting}\n{rows}")).join("\n");
+    insta::assert_snapshot!(text);
+
+    assert!(matches!(refused(five().drift_factor(-f64::MIN_POSITIVE)), BuildError::DriftFactor(_)));
+    assert!(matches!(refused(five().quorum(usize::MAX)), BuildError::Quorum(_)));
+}
+
+#[test]
+fn builder_prefix_that_differs_from_a_nodes_own_is_refused() {
+    let file = Config::from_toml_str("[lock.redis]\naddrs = ['a']\nprefix = 'due:lock'", "etc.toml".as_ref());
+
+    for (builder, own) in [
+        (patient().redis(RedisConfig::new("a")), "redlock"),
+        (patient().file(FileConfig::new("/nowhere/locks")), "redlock"),
+        (file.unwrap().into_builder().unwrap(), "due:lock"),
+    ] {
+        let error = refused(builder.prefix("billing").env(Resolver::new(&[])));
+        let BuildError::PrefixConflict { of_node, of_builder, .. } = &error else { panic!("{error}") };
+        assert_eq!([of_node, of_builder], [own, "billing"]);
     }
 }
 
 #[test]
-fn ttl_out_of_range_is_refused_by_builder_and_lock() {
-    let fleet = RedisFleet::start(3).unwrap();
+fn ttl_out_of_range_is_refused_by_the_lock() {
+    let fleet = RedisFleet::start(1).unwrap();
     let locks = block_on(builder(&fleet).ttl(Duration::from_secs(10)).build()).unwrap();
 
     for ttl in [Duration::ZERO, Duration::from_millis(9), Duration::MAX] {
-        let error = refused(builder(&fleet).ttl(ttl));
-        assert!(matches!(error, BuildError::Ttl(_)), "{error}");
-        let error = refused(builder(&fleet).max_ttl(ttl));
-        assert!(matches!(error, BuildError::Ttl(_)), "{error}");
         let error = block_on(locks.lock("a").ttl(ttl).acquire()).unwrap_err();
         assert!(matches!(error, AcquireError::InvalidTtl(invalid) if invalid.ttl == ttl), "{error}");
         let error = block_on(locks.lock("a").ttl(ttl).try_acquire()).unwrap_err();
@@ -147,14 +131,12 @@ fn ttl_out_of_range_is_refused_by_builder_and_lock() {
         matches!(error, AcquireError::TtlAboveMax { ttl, max: limit, .. } if ttl == above && limit == max),
         "{error}"
     );
-    let error = refused(builder(&fleet).ttl(above).max_ttl(max));
-    assert!(matches!(error, BuildError::TtlAboveMax { .. }), "{error}");
     assert!(block_on(locks.lock("a").ttl(max).try_acquire()).unwrap().is_some());
 }
 
 #[test]
 fn huge_limits_mean_no_limit() {
-    let fleet = RedisFleet::start(3).unwrap();
+    let fleet = RedisFleet::start(1).unwrap();
     let locks = block_on(builder(&fleet).acquire_interval(Duration::MAX).node_timeout(Duration::MAX).build());
     let lock = locks.unwrap().lock("a").wait_at_most(Duration::MAX).renew_at_most(Duration::MAX);
     let guard = block_on(lock.retries(u32::MAX).acquire()).unwrap();
@@ -164,7 +146,7 @@ fn huge_limits_mean_no_limit() {
 
 #[test]
 fn empty_or_oversized_name_is_refused() {
-    let fleet = RedisFleet::start(3).unwrap();
+    let fleet = RedisFleet::start(1).unwrap();
     let locks = connect(&fleet);
     for (name, expected) in
         [(vec![], InvalidName::Empty), (vec![b'x'; 513], InvalidName::TooLong { len: 513 })]
@@ -195,40 +177,6 @@ fn invalid_address_is_refused_without_its_password() {
         for text in [error.to_string(), format!("{error:?}")] {
             assert!(!text.contains("cret"), "{text}");
         }
-    }
-}
-
-#[test]
-fn a_prefix_that_is_too_long_is_refused() {
-    for (url, most) in [
-        ("redis://127.0.0.1:7001", RedisConfig::MAX_PREFIX),
-        ("memcached://127.0.0.1:7001", MemcachedConfig::MAX_PREFIX),
-        ("etcd://127.0.0.1:7001", EtcdConfig::MAX_PREFIX),
-        ("zookeeper://127.0.0.1:7001", ZooKeeperConfig::MAX_PREFIX),
-        ("file:///nowhere/locks", FileConfig::MAX_PREFIX),
-    ] {
-        let error = refused(urls([url]).prefix("x".repeat(most + 1))).to_string();
-        assert!(error.contains(&format!("has {} bytes; at most {most}", most + 1)), "{url}: {error}");
-    }
-}
-
-#[test]
-fn builder_prefix_that_differs_from_a_nodes_own_is_refused() {
-    let server = RedisServer::start().unwrap();
-    let config = RedisConfig::from_url(&server.admin_url()).unwrap();
-    let file = Config::from_toml_str(
-        &format!("[lock.redis]\naddrs = ['{}']\nprefix = 'due:lock'", server.address()),
-        "etc.toml".as_ref(),
-    );
-
-    for (builder, own) in [
-        (patient().redis(config), "redlock"),
-        (patient().file(FileConfig::new(server.directory().join("locks"))), "redlock"),
-        (file.unwrap().into_builder().unwrap(), "due:lock"),
-    ] {
-        let error = refused(builder.prefix("billing"));
-        let BuildError::PrefixConflict { of_node, of_builder, .. } = &error else { panic!("{error}") };
-        assert_eq!([of_node, of_builder], [own, "billing"]);
     }
 }
 

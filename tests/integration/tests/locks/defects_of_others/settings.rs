@@ -1,15 +1,12 @@
 //! Implausible settings are errors. The library never guesses their meaning.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, thread};
 
-use redlock::BuildError;
 use redlock::config::{Config, ConfigErrorKind};
-use redlock::node::NodeErrorKind;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::config_keys;
-use redlock_testkit::resolver::Resolver;
-use redlock_testkit::support::{Certificates, patient, with_timeouts};
+use redlock_testkit::support::{Certificates, with_timeouts};
 
 #[test]
 fn invalid_duration_is_refused_in_every_key() {
@@ -44,23 +41,13 @@ fn invalid_duration_is_refused_in_every_key() {
 }
 
 #[test]
-fn a_host_that_does_not_resolve_is_named_with_the_reason() {
-    let built =
-        patient().env(Resolver::new(&[])).nodes(["redis://no-such-host.invalid:6379"]).build_blocking();
-    let Err(BuildError::NoQuorum { nodes, .. }) = &built else { panic!("{built:?}") };
-    assert_eq!(nodes[0].kind, NodeErrorKind::Unreachable);
-    let text = nodes[0].to_string();
-    assert!(text.contains("the host no-such-host.invalid does not resolve"), "{text}");
-}
-
-#[test]
 fn unusable_tls_files_fail_without_a_plain_text_fallback() {
     let server = RedisServer::start().unwrap();
     let files = Certificates::new();
     fs::write(files.path("torn.crt"), "-----BEGIN CERTIFICATE-----\nAAAA").unwrap();
     fs::write(files.path("empty.crt"), "").unwrap();
 
-    for (lines, said) in [
+    let cases = [
         ("caFile = 'missing.crt'", "missing.crt"),
         ("caFile = 'empty.crt'", "empty.crt"),
         ("caFile = 'torn.crt'", "torn.crt"),
@@ -72,15 +59,22 @@ fn unusable_tls_files_fail_without_a_plain_text_fallback() {
         // These settings are valid, but the server has no TLS and must be refused.
         ("caFile = 'ca.crt'", "TLS"),
         ("certFile = 'client.crt'\nkeyFile = 'client.key'", "TLS"),
-    ] {
-        let file = files.path("etc.toml");
-        fs::write(&file, format!("[lock.redis]\nprefix = 'a'\naddrs = [\"{}\"]\n{lines}", server.address()))
-            .unwrap();
-        let config = Config::from_file(&file).map_err(BuildError::from);
-        let error =
-            config.and_then(|config| with_timeouts(config.into_builder()?).build_blocking()).unwrap_err();
-        assert!(error.to_string().contains(said), "{lines}: {error}");
-    }
+    ];
+    let build = |lines: &str| {
+        let text = format!("[lock.redis]\nprefix = 'a'\naddrs = ['{}']\n{lines}", server.address());
+        let config = Config::from_toml_str(&text, &files.path("etc.toml"))?;
+        with_timeouts(config.into_builder()?).build_blocking()
+    };
+
+    // The valid cases wait for a timeout, so all run at once.
+    thread::scope(|scope| {
+        for (lines, said) in cases {
+            scope.spawn(move || {
+                let error = build(lines).unwrap_err();
+                assert!(error.to_string().contains(said), "{lines}: {error}");
+            });
+        }
+    });
 
     let stats = server.command(&["INFO", "commandstats"]).unwrap();
     let asked = stats.text().unwrap().lines().filter(|line| line.starts_with("cmdstat_"));

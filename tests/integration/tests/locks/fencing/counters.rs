@@ -1,166 +1,65 @@
-//! Counters that are damaged, exhausted, retained for long, or disabled.
+//! Counters that are damaged, exhausted, retained for long, or disabled. The rules of the scripts
+//! check each request.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::backend::redis::RedisNode;
-use redlock::node::{
-    AcquireRequest, Effect, ExtendRequest, Fence, Node, NodeError, NodeErrorKind, Raise, RaiseRequest,
-    ReleaseRequest, Reply,
-};
-use redlock::testing::real_env;
-use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{AcquireError, FencingToken, Instant, LockName, OwnerToken, Protections, Ttl};
-use redlock_testkit::support::{builder, connect, eventually, redis_config, servers_with};
+use redlock::node::{Effect, NodeErrorKind};
+use redlock::testing::servers::RedisFleet;
+use redlock::{AcquireError, FencingToken, NodeVote};
+use redlock_testkit::support::{builder, connect, eventually, servers_with};
 
 /// The keys of the lock `a` and of its counter, under the default prefix.
 const COUNTER: &str = "#redlock:aux:{redlock:a}";
 const LOCK: &str = "redlock:a";
 
 const MINUTE: Duration = Duration::from_secs(60);
-const RETENTION: Duration = Duration::from_secs(600);
-
-/// A server, and a node that is connected to it: requests for the lock `a`.
-struct Single {
-    server: RedisServer,
-    node: Arc<RedisNode>,
-}
-
-impl Single {
-    fn start() -> Self {
-        let server = RedisServer::start().unwrap();
-        let config = redis_config(&server.url());
-        let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
-        block_on(Arc::clone(&node).probe()).unwrap();
-        Self { server, node }
-    }
-
-    fn acquire(&self, retention: Duration) -> Result<Reply, NodeError> {
-        let mut request = AcquireRequest::new(name(), OWNER, ttl(), soon());
-        request.fence = Some(Fence::new(0, 1, retention));
-        block_on(Arc::clone(&self.node).acquire(request))
-    }
-
-    fn extend(&self, retention: Duration) -> Result<Reply, NodeError> {
-        let mut request = ExtendRequest::new(name(), OWNER, ttl(), soon());
-        request.fence = Some(Raise::new(7, retention));
-        block_on(Arc::clone(&self.node).extend(request))
-    }
-
-    fn raise(&self, retention: Duration) -> Result<Reply, NodeError> {
-        let request = RaiseRequest::new(name(), OWNER, ttl(), soon(), Raise::new(7, retention));
-        block_on(Arc::clone(&self.node).raise(request))
-    }
-
-    #[track_caller]
-    fn release(&self) {
-        let request = ReleaseRequest::new(name(), OWNER, None);
-        assert!(block_on(Arc::clone(&self.node).release(request)).unwrap().was_held);
-    }
-
-    /// The remaining TTL of a key, in milliseconds.
-    fn left(&self, key: &str) -> i64 {
-        self.server.command(&["PTTL", key]).unwrap().integer().unwrap()
-    }
-}
-
-const OWNER: OwnerToken = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
-
-fn name() -> LockName {
-    LockName::new("a").unwrap()
-}
-
-fn ttl() -> Ttl {
-    Ttl::new(MINUTE).unwrap()
-}
-
-fn soon() -> Instant {
-    Instant::now().saturating_add(Duration::from_secs(10))
-}
-
-#[track_caller]
-fn granted(reply: Result<Reply, NodeError>) {
-    assert!(matches!(reply, Ok(Reply::Granted(_))), "{reply:?}");
-}
-
-/// Invalid values of a counter.
-const NO_COUNTERS: [&str; 14] = [
-    "",
-    "abc",
-    "-3",
-    "1.5",
-    "nan",
-    "inf",
-    "1e300",
-    "9007199254740992",
-    "-9223372036854775808",
-    "17637739290001280",
-    "1763773929000128x",
-    "9007199254740992 01010101 text",
-    "x 01010101 text",
-    " ",
-];
 
 #[test]
-fn damaged_counter_refuses_acquires_and_extensions() {
-    let single = Single::start();
-    let command = |command: &[&str]| single.server.command(command).unwrap();
-    let is_wrong = |reply: Result<Reply, NodeError>| {
-        let error = reply.unwrap_err();
-        assert_eq!((error.kind, error.effect), (NodeErrorKind::WrongType, Effect::None), "{error}");
-    };
-    let mut wrong: Vec<_> = NO_COUNTERS.map(|value| vec!["SET", COUNTER, value]).into();
-    wrong.push(vec!["HSET", COUNTER, "a", "b"]);
-    for damage in wrong {
-        command(&["DEL", COUNTER]);
-        command(&damage);
-        is_wrong(single.acquire(RETENTION));
-        let look = block_on(Arc::clone(&single.node).inspect(name()));
-        assert_eq!(look.unwrap_err().kind, NodeErrorKind::WrongType, "{damage:?}");
-        assert_eq!(command(&["EXISTS", LOCK]).integer(), Some(0), "{damage:?}");
+fn damaged_counter_refuses_everything_but_a_release() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let locks = connect(&fleet);
 
-        // Damage the counter of a held lock. The release must still work.
-        command(&["DEL", COUNTER]);
-        granted(single.acquire(RETENTION));
-        command(&["DEL", COUNTER]);
-        command(&damage);
-        command(&["PEXPIRE", LOCK, "30000"]);
-        is_wrong(single.extend(RETENTION));
-        is_wrong(single.raise(RETENTION));
-        is_wrong(single.acquire(RETENTION));
-        assert!(single.left(LOCK) <= 30_000, "{damage:?}");
-        if let ["SET", _, value] = damage[..] {
-            assert_eq!(command(&["GET", COUNTER]).text(), Some(value));
-        }
-        single.release();
+    for damage in [&["SET", COUNTER, "no number"][..], &["HSET", COUNTER, "a", "b"]] {
+        let guard = block_on(locks.lock("a").acquire()).unwrap();
+        fleet.server(0).command(&["DEL", COUNTER]).unwrap();
+        fleet.server(0).command(damage).unwrap();
+        block_on(guard.extend()).unwrap_err();
+        block_on(guard.release()).unwrap();
+
+        let error = block_on(locks.lock("a").try_acquire()).unwrap_err();
+        let AcquireError::Unavailable { nodes, .. } = &error else { panic!("{error}") };
+        let NodeVote::Failed(refusal) = &nodes[0].vote else { panic!("{error}") };
+        assert_eq!((refusal.kind, refusal.effect), (NodeErrorKind::WrongType, Effect::None), "{error}");
+        assert_eq!(servers_with(&fleet, LOCK), 0);
+        fleet.server(0).command(&["DEL", COUNTER]).unwrap();
     }
 }
 
 #[test]
 fn counter_lasts_ttl_plus_retention_after_its_last_use() {
-    /// Extra lifetime: a hint may be a second late, and a counter is assumed to be a second ahead.
-    const SLACK: i64 = 2_001;
-
-    let single = Single::start();
-    let is_about = |expected: i64| {
-        // Time may pass between the command and this check.
-        let left = single.left(COUNTER);
-        assert!((expected - 30_000..=expected + SLACK).contains(&left), "{left} instead of {expected}");
+    let fleet = RedisFleet::start(1).unwrap();
+    let acquire = |retention| {
+        let locks = block_on(builder(&fleet).ttl(MINUTE).fencing_retention(retention).build()).unwrap();
+        block_on(locks.lock("a").acquire()).unwrap()
+    };
+    // Time may pass before this check. A counter is kept up to two seconds longer than asked.
+    let assert_retained = || {
+        let left = fleet.server(0).command(&["PTTL", COUNTER]).unwrap().integer().unwrap();
+        assert!((630_000..=662_001).contains(&left), "{left}");
     };
 
-    granted(single.acquire(RETENTION));
-    is_about(660_000);
-    granted(single.extend(RETENTION * 2));
-    is_about(1_260_000);
-    granted(single.raise(RETENTION * 3));
-    is_about(1_860_000);
+    let guard = acquire(10 * MINUTE);
+    assert_retained();
+    fleet.server(0).command(&["PEXPIRE", COUNTER, "60000"]).unwrap();
+    block_on(guard.extend()).unwrap();
+    assert_retained();
+    block_on(guard.release()).unwrap();
 
-    // An unlimited retention must leave no orphaned lock.
-    granted(single.extend(Duration::MAX));
-    single.release();
-    granted(single.acquire(Duration::MAX));
-    single.release();
+    // An unlimited retention must not overflow.
+    let guard = acquire(Duration::MAX);
+    block_on(guard.extend()).unwrap();
+    block_on(guard.release()).unwrap();
 }
 
 #[test]

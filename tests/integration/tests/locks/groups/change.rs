@@ -33,7 +33,7 @@ struct Scene<'a> {
 
 impl Scene<'_> {
     /// Locks the name repeatedly, with the groups of each phase in turn.
-    async fn work(&self, course: Course<'_>) {
+    async fn work(self, course: Course<'_>) {
         for (groups, until) in course {
             while self.client.env.now() < self.start.saturating_add(until) {
                 self.turn(groups).await;
@@ -69,13 +69,16 @@ fn run(
     course: impl Fn(u32, &Client) -> Course<'_>,
 ) -> Vec<Hold> {
     let clients: Vec<_> = (0..CLIENTS).map(|_| world.client(sets)).collect();
-    let (holds, gate) = (RefCell::default(), Barrier::new(clients.len()));
-    let (start, name) = (world.sim.now(), sets.name.as_str());
-    let gate = (waiting == Waiting::ForAll).then_some(&gate);
-    let scenes: Vec<_> =
-        clients.iter().map(|client| Scene { client, start, name, holds: &holds, gate }).collect();
-    let work = |(number, scene): (_, _)| Scene::work(scene, course(number, scene.client));
-    world.sim.block_on(join_all((0..).zip(&scenes).map(work)));
+    let holds = RefCell::default();
+    let barrier = Barrier::new(clients.len());
+    let gate = (waiting == Waiting::ForAll).then_some(&barrier);
+    let start = world.sim.now();
+
+    let work = (0..).zip(&clients).map(|(number, client)| {
+        let scene = Scene { client, start, name: &sets.name, holds: &holds, gate };
+        scene.work(course(number, client))
+    });
+    world.sim.block_on(join_all(work));
     holds.take()
 }
 

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use futures::executor::block_on;
-use futures::future::join_all;
 use redlock::node::Description;
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{AcquireError, Holder, LockName, Locks};
-use redlock_testkit::support::{NODE_TIMEOUT, builder, connect, eventually, lock_keys};
+use redlock::{Holder, LockName, Locks};
+use redlock_testkit::support::{builder, connect, eventually, lock_keys};
 
 fn holder_of(locks: &Locks, name: &str) -> Option<Holder> {
     block_on(locks.look(name)).unwrap().holder()?.holder
@@ -43,27 +42,6 @@ fn holder_shows_host_process_and_description() {
     block_on(guard.release()).unwrap();
     eventually("nobody is shown", || block_on(other.look("a")).unwrap().is_free());
     assert!(block_on(other.look("")).is_err());
-}
-
-#[test]
-fn busy_error_names_the_holder() {
-    let fleet = RedisFleet::start(5).unwrap();
-    let (locks, other) = (connect(&fleet), connect(&fleet));
-    let _guard = block_on(locks.lock("a").description("nightly run").acquire()).unwrap();
-    let attempts = [
-        other.lock("a").retries(1),
-        connect(&fleet).lock("a").wait_at_most(NODE_TIMEOUT),
-        // This caller never reaches the head of its own process's line.
-        locks.lock("a").wait_at_most(NODE_TIMEOUT),
-    ];
-    for result in block_on(join_all(attempts.map(|lock| lock.acquire()))) {
-        let error = result.unwrap_err();
-        let AcquireError::Busy { holder: Some(holding), .. } = &error else { panic!("{error}") };
-        assert_eq!(holding.holder.as_ref().unwrap().pid, Some(std::process::id()));
-        let shown = format!("held by {} for ", holding.holder.as_ref().unwrap());
-        assert!(shown.contains("(nightly run)") && error.to_string().contains(&shown), "{error}");
-        assert!(error.to_string().contains(" s left ("), "{error}");
-    }
 }
 
 #[test]

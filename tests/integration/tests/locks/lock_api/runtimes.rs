@@ -1,11 +1,14 @@
-//! Neither guards nor blocking calls need a runtime of their caller.
+//! Guards, leaderships and blocking calls do not depend on the runtime of their caller.
 
+use std::ops::ControlFlow;
+use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::Instant;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{LIMIT, SHORT_TTL, assert_no_key_is_left, builder, eventually};
+use redlock::{Health, Instant, LockState, LostReason};
+use redlock_testkit::support::{LIMIT, SHORT_TTL, assert_no_key_is_left, builder, connect, eventually};
 use tokio::runtime::{self, Runtime};
 
 fn runtime(workers: usize) -> Runtime {
@@ -43,7 +46,7 @@ fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
 #[ignore = "second tier: needs much CPU time"]
 fn many_blocking_calls_inside_a_runtime_complete() {
     let fleet = RedisFleet::start(5).unwrap();
-    let (done, finished) = std::sync::mpsc::channel();
+    let (done, finished) = mpsc::channel();
     let builder = builder(&fleet);
     thread::spawn(move || {
         runtime(1).block_on(async {
@@ -57,4 +60,33 @@ fn many_blocking_calls_inside_a_runtime_complete() {
         });
     });
     (0..50).for_each(|_| finished.recv_timeout(LIMIT).expect("a blocking call waits for ever"));
+}
+
+#[test]
+fn leader_with_a_deadlocked_runtime_steps_down() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let candidate = || connect(&fleet).election("chief").ttl(SHORT_TTL);
+    let stuck = candidate().heartbeat_timeout(Duration::from_millis(300));
+    let (began, terms) = mpsc::channel();
+    let (unblock, blocked) = mpsc::channel::<()>();
+    let running = stuck.run(move |term| {
+        began.send(term).unwrap();
+        // The only thread of the runtime blocks.
+        let _ = blocked.recv();
+        async { ControlFlow::<()>::Continue(()) }
+    });
+    let runtime = runtime::Builder::new_current_thread().build().unwrap();
+    let thread = thread::spawn(move || runtime.block_on(running));
+    let term = terms.recv().unwrap();
+
+    let next = candidate().heartbeat_timeout(Duration::MAX).blocking().campaign().unwrap();
+    assert_eq!(term.state(), LockState::Lost(LostReason::Stalled));
+    assert!(next.epoch() > term.epoch());
+    assert!(matches!(stuck.health(), Health::Stalled { .. }));
+    next.heartbeat();
+
+    drop((term, unblock));
+    eventually("it is a standby again", || stuck.health() == Health::Standby);
+    stuck.retire();
+    assert_eq!(thread.join().unwrap().unwrap(), None);
 }

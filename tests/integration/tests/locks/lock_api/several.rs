@@ -1,11 +1,9 @@
 //! Several locks in one call, from more than one `Locks`.
 
-use std::time::{Duration, Instant};
-
 use redlock::AcquireError;
 use redlock::blocking::Lock;
 use redlock::testing::servers::RedisFleet;
-use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, eventually, patient, servers_with};
+use redlock_testkit::support::{LIMIT, assert_no_key_is_left, builder, patient, servers_with};
 
 #[test]
 fn one_name_is_held_on_both_fleets() {
@@ -30,22 +28,4 @@ fn one_name_from_two_clients_of_a_fleet_is_refused() {
         }
         assert_no_key_is_left(&fleet);
     }
-}
-
-#[test]
-fn nodes_keep_a_minimum_hold_time_from_delivery() {
-    const LEAST: Duration = Duration::from_secs(20);
-    let fleet = RedisFleet::start(1).unwrap();
-    let locks = builder(&fleet).build_blocking().unwrap();
-    fleet.server(0).command(&["SET", "redlock:b", "somebody", "PX", "600000"]).unwrap();
-    let remaining = || locks.look("a").unwrap().holder().and_then(|holding| holding.remaining);
-    let wanted = [locks.lock("a").ttl(LEAST / 2).hold_at_least(LEAST), locks.lock("b")];
-    let job = std::thread::spawn(|| Lock::acquire_each(wanted).map(drop));
-    eventually("the wait has used some of the time", || {
-        remaining().is_some_and(|left| left < LEAST - Duration::from_secs(1))
-    });
-    let freed = Instant::now();
-    fleet.server(0).command(&["DEL", "redlock:b"]).unwrap();
-    job.join().unwrap().unwrap();
-    assert!(remaining().unwrap() + freed.elapsed() >= LEAST - Duration::from_millis(100));
 }

@@ -150,8 +150,12 @@ fn exhausted_counter_grants_nothing(redis: &mut Redis) {
 }
 
 fn invalid_counter_grants_nothing(redis: &mut Redis) {
+    let too_large = (MAX_COUNTER + 1).to_string();
+    let described = format!("{too_large} web-1");
+    let numbers = ["-7", "1.5", "nan", "inf", "1e300", &too_large, &described, "17637739290001280"];
+
     for request in [acquire(ALICE).token(NOW), acquire(ALICE).token(NOW).shared(), inspect()] {
-        for text in ["", "x7", "7x", "-7", &(MAX_COUNTER + 1).to_string()] {
+        for text in ["", " ", "x7", "7x", "x web-1", "1763773929000128x"].into_iter().chain(numbers) {
             redis.set(COUNTER, text, FOREVER);
             redis.expect_no_change(&request, WrongType);
         }
