@@ -2,7 +2,6 @@
 //!
 //! The scenarios and the simulation show that a wrong clock never causes two holders.
 
-mod machine_sleep;
 mod node_clocks;
 mod server_clock;
 mod stopped_holder;

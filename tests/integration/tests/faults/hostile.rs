@@ -10,7 +10,6 @@ mod handshake;
 mod order;
 mod quorum;
 mod replies;
-mod urls;
 mod wakeups;
 
 use std::sync::Arc;

@@ -6,12 +6,10 @@
 
 mod absences;
 mod aof;
-mod divided;
 mod init;
 mod io_threads;
 mod markers;
 mod plans;
-mod reconnect;
 mod replay;
 mod replicas;
 mod rewrite;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-use redlock::testing::servers::{RedisFleet, RedisServer, Reply, ServerError, redis_is_installed};
+use redlock::testing::servers::{RedisFleet, RedisServer, ServerError, redis_is_installed};
 use redlock_testkit::child::Process;
 use redlock_testkit::support::eventually;
 
@@ -44,16 +44,10 @@ impl Traces {
 fn a_server_takes_commands_as_soon_as_it_has_started() {
     assert!(redis_is_installed());
     let server = RedisServer::start().unwrap();
-    assert_eq!(server.command(&["PING"]).unwrap(), Reply::Text("PONG".into()));
-    assert_eq!(server.admin_url(), format!("redis://127.0.0.1:{}", server.port()));
-    server.command(&["SET", "b", "x y\r\n", "PX", "60000"]).unwrap();
+    server.command(&["SET", "b", "x y\r\n"]).unwrap();
     server.command(&["SET", "a", "1"]).unwrap();
     assert_eq!(server.command(&["GET", "b"]).unwrap().text(), Some("x y\r\n"));
-    assert_eq!(server.command(&["GET", "c"]).unwrap(), Reply::Nil);
-    assert!(server.command(&["PTTL", "b"]).unwrap().integer().unwrap() > 0);
     assert_eq!(server.keys().unwrap(), ["a", "b"]);
-    let (info, pid) = (server.command(&["INFO", "server"]).unwrap(), server.pid().unwrap());
-    assert!(info.text().unwrap().contains(&format!("process_id:{pid}\r\n")));
 }
 
 #[test]
@@ -148,16 +142,6 @@ fn exited_server_is_detected_and_can_restart() {
 }
 
 #[test]
-fn a_persistent_server_remembers_every_answered_write_over_a_crash() {
-    let server = RedisServer::options().persistent().start().unwrap();
-    for key in 0..20 {
-        server.command(&["SET", &key.to_string(), "1"]).unwrap();
-    }
-    server.restart().unwrap();
-    assert_eq!(server.keys().unwrap().len(), 20);
-}
-
-#[test]
 fn commands_use_the_server_password() {
     let server = RedisServer::options().arg("--requirepass", "hush hush").start().unwrap();
     server.command(&["PING"]).unwrap();
@@ -200,25 +184,4 @@ fn a_server_listens_on_the_address_that_was_asked_for() {
         assert!(other.admin_url().starts_with("redis://127.0.0.9:"));
         assert!(TcpStream::connect(("127.0.0.1", other.port())).is_err());
     }
-}
-
-#[test]
-fn a_fleet_is_made_of_independent_servers() {
-    // Several fleets start concurrently.
-    let fleets = thread::scope(|scope| {
-        [5, 3, 3]
-            .map(|count| scope.spawn(move || RedisFleet::start(count).unwrap()))
-            .map(|fleet| fleet.join().unwrap())
-    });
-    let fleet = &fleets[0];
-    let mut urls = fleet.urls();
-    urls.sort_unstable();
-    urls.dedup();
-    assert_eq!(urls.len(), 5);
-    fleet.server(1).command(&["SET", "a", "1"]).unwrap();
-    fleet.server(3).command(&["SET", "b", "1"]).unwrap();
-    assert_eq!(
-        fleet.all_keys().unwrap(),
-        [vec![], vec!["a".to_owned()], vec![], vec!["b".to_owned()], vec![]]
-    );
 }

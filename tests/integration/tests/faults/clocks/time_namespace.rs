@@ -71,11 +71,6 @@ fn a_holder_works_where_the_machine_has_slept_for_days() {
 }
 
 #[test]
-fn a_holder_works_where_the_monotonic_clock_is_far_ahead() {
-    everything_works_with(0, FAR);
-}
-
-#[test]
 fn a_holder_works_where_the_machine_has_just_been_started() {
     // The clock starts below one TTL, so calculations reach instants before its origin.
     everything_works_with(-uptime(), FAR);

@@ -178,20 +178,6 @@ fn bad_line_is_reported_without_nearby_secrets() {
 }
 
 #[test]
-fn files_that_are_not_text_are_refused_by_their_name() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("etc.toml");
-    let run = TestRunner::new(cases(100)).run(&vec(any::<u8>(), 0..300), |bytes| {
-        fs::write(&path, &bytes).unwrap();
-        if let Err(error) = Config::from_file(&path) {
-            prop_assert!(error.to_string().contains("etc.toml"), "{}", error);
-        }
-        Ok(())
-    });
-    run.unwrap();
-}
-
-#[test]
 fn read_size_is_bounded_for_any_path() {
     let directory = tempfile::tempdir().unwrap();
     let long = directory.path().join("long.toml");

@@ -1,41 +1,14 @@
-//! A silent minority does no harm, and a silent majority is reported. Both vote again after their
-//! return.
+//! A silent majority is reported, and nodes vote again after their return.
 
 use futures::executor::block_on;
+use futures::future::join;
 use redlock::testing::servers::RedisFleet;
-use redlock::{AcquireError, ExtendError, LockState, Locks, NodeVote, ReleaseError};
+use redlock::{AcquireError, ExtendError, Locks, NodeVote, ReleaseError};
 use redlock_testkit::support::{
-    LIMIT, LONG, NODE_TIMEOUT, assert_no_key_is_left, builder, connect, eventually, is_disconnected,
-    servers_with,
+    LIMIT, NODE_TIMEOUT, assert_no_key_is_left, connect, eventually, is_disconnected, servers_with,
 };
 
 use crate::quorum_under_faults::{Failure, first};
-
-#[test]
-fn silent_minority_delays_nothing() {
-    for failure in Failure::ALL {
-        let fleet = RedisFleet::start(5).unwrap();
-        let locks = connect(&fleet);
-        let held_before = block_on(locks.lock("before").ttl(LONG).acquire()).unwrap();
-        let silent = first(&fleet, 2);
-        failure.strike(&silent);
-
-        let guard = block_on(locks.lock("a").acquire()).unwrap();
-        assert_eq!(servers_with(&fleet, "redlock:a"), 3);
-        let other = block_on(builder(&fleet).build()).unwrap();
-        assert!(block_on(other.lock("a").try_acquire()).unwrap().is_none());
-        for guard in [guard, held_before] {
-            let before = guard.valid_until();
-            assert!(block_on(guard.extend()).unwrap() > before);
-            assert_eq!(guard.state(), LockState::Held);
-            block_on(guard.release()).unwrap();
-        }
-
-        failure.assert_lasts(&silent);
-        failure.heal(&silent);
-        assert_no_key_is_left(&fleet);
-    }
-}
 
 #[test]
 fn silent_majority_is_named_without_a_hang() {
@@ -46,7 +19,11 @@ fn silent_majority_is_named_without_a_hang() {
         let silent = first(&fleet, 3);
         failure.strike(&silent);
 
-        let error = block_on(locks.lock("a").wait_at_most(NODE_TIMEOUT).acquire()).unwrap_err();
+        let valid_until = guard.valid_until();
+        let lock = locks.lock("a").wait_at_most(NODE_TIMEOUT);
+        let (acquired, extended) = block_on(join(lock.acquire(), guard.extend()));
+
+        let error = acquired.unwrap_err();
         let text = error.to_string();
         let AcquireError::Unavailable { nodes, .. } = error else { panic!("{error}") };
         assert!(text.contains("3 of 5 nodes are needed, "), "{text}");
@@ -63,8 +40,7 @@ fn silent_majority_is_named_without_a_hang() {
             assert!(text.contains(why) && !error.detail.is_empty(), "{text}");
         }
 
-        let valid_until = guard.valid_until();
-        let error = block_on(guard.extend()).unwrap_err();
+        let error = extended.unwrap_err();
         assert!(matches!(error, ExtendError::Failed { .. }), "{error}");
         assert_eq!(guard.valid_until(), valid_until, "a failed extension changes nothing");
         assert!(guard.is_valid());

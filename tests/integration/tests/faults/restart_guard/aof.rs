@@ -1,7 +1,6 @@
 //! `trustAof`: a restart loses no data if the server syncs each write before its reply, both before
 //! and after the restart.
 
-use std::fs;
 use std::sync::Arc;
 
 use futures::executor::block_on;
@@ -45,33 +44,6 @@ pub(super) fn findings(url: String) -> String {
 
 fn is_noted(server: &RedisServer) -> bool {
     server.command(&["GET", MARKER]).unwrap().text().unwrap().contains(" a ")
-}
-
-#[test]
-fn aof_must_be_synced_before_and_after_the_restart() {
-    for (before, after) in
-        [("always", "always"), ("everysec", "always"), ("always", "everysec"), ("everysec", "everysec")]
-    {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("fsync.conf");
-        let set_fsync = |policy: &str| fs::write(&file, format!("appendfsync {policy}\n")).unwrap();
-        set_fsync(before);
-        let options = durable(RedisKind::Installed).args(["--include", file.to_str().unwrap()]);
-        let server = options.start().unwrap();
-        let policy = || server.command(&["CONFIG", "GET", "appendfsync"]).unwrap().texts()[1].clone();
-        assert_eq!(policy(), before);
-
-        let locks = locks_on(&server, true, true);
-        let earlier = incarnation(&locks);
-
-        server.kill();
-        set_fsync(after);
-        server.restart().unwrap();
-        assert_eq!(policy(), after);
-
-        let is_kept = judged(&locks_on(&server, true, false)) == earlier;
-        assert_eq!(is_kept, (before, after) == ("always", "always"), "{before}, {after}");
-    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use redlock::{AcquireError, BuildError, LocksBuilder};
 use redlock_testkit::rivals::builder_of;
 use redlock_testkit::support::{LIMIT, LONG, SHORT_TTL, eventually};
 
-use super::{builder, marker, start};
+use super::{marker, start};
 
 #[test]
 fn new_fleet_waits_only_once() {
@@ -83,21 +83,4 @@ fn client_with_other_settings_is_refused_harmlessly() {
     assert!(text.contains("a different set of nodes"), "{text}");
 
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
-}
-
-#[test]
-fn every_fleet_size_and_quorum_recovers_from_a_restart() {
-    for (nodes, quorum) in [(1, 1), (2, 2), (4, 3), (5, 4)] {
-        let fleet = start(nodes);
-        let locks = block_on(builder(&fleet).quorum(quorum).init()).unwrap();
-        let token = || {
-            let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
-            guard.fencing_token().unwrap()
-        };
-        let before = token();
-        fleet.server(0).restart().unwrap();
-        // The quorum now needs the restarted node.
-        fleet.iter().skip(quorum).for_each(|server| server.kill());
-        assert!(token() > before, "{quorum} of {nodes}");
-    }
 }

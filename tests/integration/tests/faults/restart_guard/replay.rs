@@ -117,6 +117,27 @@ fn default_user_is_predicted(kind: RedisKind) {
 }
 
 #[test]
+fn aof_must_be_synced_before_and_after_the_restart() {
+    for (before, after) in
+        [("always", "always"), ("everysec", "always"), ("always", "everysec"), ("everysec", "everysec")]
+    {
+        let server = Server::start(RedisKind::Installed);
+        let restart_with_policy = |policy: &str| {
+            server.restart_with(&format!("appendfsync {policy}"));
+            assert_eq!(server.redis.command(&["CONFIG", "GET", "appendfsync"]).unwrap().texts()[1], policy);
+        };
+
+        restart_with_policy(before);
+        let locks = locks_on(&server.redis, true, true);
+        let earlier = incarnation(&locks);
+        restart_with_policy(after);
+
+        let is_kept = judged(&locks_on(&server.redis, true, false)) == earlier;
+        assert_eq!(is_kept, (before, after) == ("always", "always"), "{before}, {after}");
+    }
+}
+
+#[test]
 fn start_with_eviction_means_quarantine() {
     let server = Server::start(RedisKind::Installed);
     let earlier = init_and_leave(&server.redis);

@@ -111,3 +111,16 @@ fn only_callers_that_need_a_node_speed_up_its_reconnect() {
     block_on(guard.release()).unwrap_err();
     eventually("the release needs the node", || take() > 0);
 }
+
+#[test]
+#[ignore = "second tier: needs real time, because an attempt waits only 2 s for a connection"]
+fn first_attempt_succeeds_after_all_connections_close() {
+    let fleet = super::start(3);
+    let locks = block_on(builder_of(fleet.urls(), LONG).init()).unwrap();
+    for name in ["a", "b", "c"] {
+        for server in fleet.iter() {
+            server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
+        }
+        assert!(block_on(locks.lock(name).try_acquire()).unwrap().is_some());
+    }
+}
