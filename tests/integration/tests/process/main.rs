@@ -13,6 +13,7 @@ mod process_default;
 mod secrets;
 mod shortages;
 mod tasks;
+mod text_log;
 mod troubles;
 
 redlock_testkit::prepare_environment!();

@@ -1,5 +1,4 @@
-//! Compares the metrics, events and spans on real servers with the tables of
-//! `redlock/src/manual/monitoring.md`.
+//! Compares the metrics, events and spans with the tables of `redlock/src/manual/monitoring.md`.
 
 mod clean_ups;
 mod closed;
@@ -11,6 +10,6 @@ mod page;
 mod recorder;
 mod rounds;
 mod scenarios;
+mod simulated;
 mod stage;
 mod tables;
-mod text_log;

@@ -1,7 +1,6 @@
 //! Owner tokens and passwords never leak through `Debug`, `Display`, or the logs of the library and
 //! its dependencies.
 
-mod captured;
 mod passwords;
 mod scenario;
 mod secret;
@@ -10,6 +9,9 @@ use std::fmt::{Debug, Display};
 use std::sync::{Mutex, PoisonError};
 
 use secret::Secret;
+use tracing::Level;
+
+use crate::text_log::{self, lines_with};
 
 /// The collected output, and the secrets that it must not contain.
 #[derive(Default)]
@@ -50,7 +52,7 @@ impl Witness {
     /// Checks all recorded output and log lines for secrets.
     fn assert_nothing_got_out(self) {
         let (said, secrets) = (self.said.into_inner().unwrap(), self.secrets.into_inner().unwrap());
-        for text in said.iter().chain(&captured::lines()) {
+        for text in said.iter().chain(&lines_with("")) {
             secrets.iter().for_each(|secret| secret.is_not_in(text));
         }
     }
@@ -63,17 +65,13 @@ fn client_never_prints_or_logs_a_secret() {
             return scenario::read_the_environment();
         }
 
-        captured::start();
+        text_log::start(Level::TRACE);
         let witness = Witness::default();
         scenario::run(&witness);
 
-        let lines = captured::lines();
-        let logged_by = |target: &str, level: &str| {
-            lines.iter().filter(|line| line.starts_with(target) && line.contains(level)).count()
-        };
         // An empty log would prove nothing.
-        assert!(logged_by("redlock", "WARN") > 0, "the library logs nothing");
-        assert!(logged_by("fred", "TRACE") > 100, "fred's own log is not seen");
+        assert!(!lines_with("WARN redlock").is_empty(), "the library logs nothing");
+        assert!(lines_with("TRACE fred").len() > 100, "fred's own log is not seen");
         let tokens = witness.secrets.lock().unwrap().len();
         assert!(tokens >= 20, "only {tokens} secrets were met");
         witness.assert_nothing_got_out();

@@ -3,15 +3,12 @@
 use std::cell::Cell;
 use std::future::pending;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join;
-use redlock::backend::memory::MemoryNode;
-use redlock::testing::faulty::{Fault, FaultyNode};
-use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{Election, Locks, Term};
 
+use super::simulated::Simulated;
 use super::stage::Stage;
 
 const CANCELLED: &str = "clean-up of leader was cancelled";
@@ -29,8 +26,7 @@ enum Event {
 const SHUTDOWN: Event = Event::Shutdown { timeout: MINUTE };
 
 struct Leader {
-    sim: VirtualEnv,
-    node: Arc<FaultyNode>,
+    world: Simulated,
     locks: Locks,
     stage: Stage,
     name: String,
@@ -38,28 +34,27 @@ struct Leader {
 
 impl Leader {
     fn new() -> Self {
-        let sim = VirtualEnv::new(1);
-        let node = FaultyNode::new(MemoryNode::new("memory", sim.env()), sim.env());
-        let locks = sim.block_on(Locks::builder().node(node.clone()).env(sim.env()).build()).unwrap();
         let stage = Stage::new();
+        let world = Simulated::new();
+        let locks = world.client(&stage);
         let name = stage.name("chief-tidy");
-        Self { sim, node, locks, stage, name }
+        Self { world, locks, stage, name }
     }
 
     /// Causes the event once the candidate leads, and then ends the election.
     async fn cause(&self, event: Event, election: &Election) {
-        self.sim.sleep(SECOND).await;
+        self.world.sim.sleep(SECOND).await;
         match event {
             Event::Shutdown { timeout } => {
                 self.locks.shutdown(timeout).await;
             }
             Event::Outage => {
-                self.node.set(Fault::refuse());
-                self.sim.sleep(MINUTE).await;
+                self.world.cut_off();
+                self.world.sim.sleep(MINUTE).await;
             }
             Event::Revocation => {
                 let retire = async {
-                    self.sim.sleep(self.locks.ttl() / 2).await;
+                    self.world.sim.sleep(self.locks.ttl() / 2).await;
                     election.retire();
                 };
                 join(self.locks.revoke(&self.name), retire).await.0.unwrap();
@@ -76,12 +71,12 @@ fn clean_up(event: Event, settings: fn(Election) -> Election) -> Result<(), Stri
     let is_done = &Cell::new(false);
     let work = |term: Term| async move {
         term.stop_requested().await;
-        leader.sim.sleep(CLEAN_UP).await;
+        leader.world.sim.sleep(CLEAN_UP).await;
         is_done.set(true);
         io::Result::Ok(())
     };
 
-    leader.sim.block_on(join(election.keep_running(work), leader.cause(event, &election))).0.unwrap();
+    leader.world.run(join(election.keep_running(work), leader.cause(event, &election))).0.unwrap();
 
     let warnings = leader.stage.events(CANCELLED, "election", &leader.name);
     assert_eq!(warnings.len(), usize::from(!is_done.get()), "{warnings:?}");
@@ -140,7 +135,7 @@ fn work_without_clean_up_is_dropped_quietly() {
         let election = leader.locks.election(&leader.name);
         let running = election.keep_running(|_| pending::<io::Result<()>>());
 
-        leader.sim.block_on(join(running, leader.cause(event, &election))).0.unwrap();
+        leader.world.run(join(running, leader.cause(event, &election))).0.unwrap();
         assert_eq!(leader.stage.said("candidate leads", "election", &leader.name), 1);
         assert_eq!(leader.stage.said(CANCELLED, "election", &leader.name), 0);
     }

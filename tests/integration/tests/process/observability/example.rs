@@ -6,7 +6,7 @@ use redlock_testkit::support::{self, eventually};
 use tracing::Level;
 
 use super::page;
-use super::text_log::{self, lines_with};
+use crate::text_log::{self, lines_with};
 
 #[test]
 fn documented_log_is_real() {

@@ -1,42 +1,30 @@
 //! Nothing is logged or counted too often. The scenarios check that each change of state is logged
 //! once.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::backend::memory::MemoryNode;
-use redlock::node::Node;
-use redlock::testing::faulty::{Fault, FaultyNode, Op};
+use futures::future::join_all;
+use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::servers::RedisFleet;
-use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{Locks, Protections};
 use redlock_testkit::support::{self, eventually};
 
 use crate::observability::recorder::Recorder;
+use crate::observability::simulated::Simulated;
 use crate::observability::stage::Stage;
 
 #[test]
-#[ignore = "second tier: needs real time"]
 fn handoffs_cause_no_self_wait_warning() {
-    let stage = Stage::new();
-    let fleet = RedisFleet::start(3).unwrap();
-    let locks = stage.build(support::builder(&fleet));
-    let lock = locks.lock(stage.name("brisk")).ttl(Duration::from_millis(600));
-    let started = std::time::Instant::now();
+    let (stage, world) = (Stage::new(), Simulated::new());
+    let lock = world.client(&stage).lock(stage.name("brisk")).ttl(Duration::from_millis(600));
 
-    // The last waiter queues behind many short holds.
-    std::thread::scope(|scope| {
-        for _ in 0..24 {
-            scope.spawn(|| {
-                while started.elapsed() < Duration::from_millis(1_500) {
-                    let guard = block_on(lock.acquire()).unwrap();
-                    std::thread::sleep(Duration::from_millis(50));
-                    drop(guard);
-                }
-            });
+    // The last waiter queues behind many short holds, for longer than its TTL.
+    let take_turns = async || {
+        for _ in 0..2 {
+            lock.run(|_| world.sim.sleep(Duration::from_millis(50))).await.unwrap();
         }
-    });
+    };
+    world.run(join_all((0..24).map(|_| take_turns())));
 
     let said = "acquisition waits for a lock that this process holds itself";
     assert_eq!(stage.said(said, "lock", &stage.name("brisk")), 0);
@@ -44,25 +32,19 @@ fn handoffs_cause_no_self_wait_warning() {
 
 #[test]
 fn clock_jump_is_logged_once() {
-    const TTL: Duration = Duration::from_secs(10);
-    let (stage, sim) = (Stage::new(), VirtualEnv::new(1));
-    let nodes: Vec<_> = (0..3)
-        .map(|index| MemoryNode::guarded(format!("clock-{index}"), sim.env(), Protections::default()))
-        .collect();
-    let links: Vec<_> =
-        nodes.iter().map(|node| FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, sim.env())).collect();
-    let builder = Locks::builder().env(sim.env()).ttl(TTL).max_ttl(TTL);
-    let builder = links.iter().fold(builder, |builder, link| builder.node(Arc::clone(link) as Arc<dyn Node>));
-    let _locks = metrics::with_local_recorder(&stage.recorder, || sim.block_on(builder.init())).unwrap();
+    let stage = Stage::new();
+    let world = Simulated::with_nodes(&["clock-0", "clock-1", "clock-2"]);
+    let locks = world.client(&stage);
+    let link = &world.links[0];
 
     // The client needs this time to observe the clocks.
-    sim.advance(2 * TTL);
-    let looks = || links[0].log().iter().filter(|event| event.op == Op::Probe).count();
+    world.sim.advance(2 * locks.max_ttl());
+    let looks = || link.log().iter().filter(|event| event.op == Op::Probe).count();
     let before = looks();
 
-    links[0].set_for(Op::Mark, Fault::refuse());
-    nodes[0].step_clock(60_000_000);
-    sim.advance(2 * TTL);
+    link.set_for(Op::Mark, Fault::refuse());
+    world.stores[0].step_clock(60_000_000);
+    world.sim.advance(2 * locks.max_ttl());
 
     assert!(looks() > before + 5, "it is looked at again and again: {before}, {}", looks());
     stage.only("clock of node has moved", "node", "clock-0");
@@ -156,16 +138,13 @@ fn recorder_installed_after_the_build_gets_nothing() {
 
 #[test]
 fn late_caller_causes_no_warning() {
-    let (stage, sim) = (Stage::new(), VirtualEnv::new(1));
-    let node = MemoryNode::new("late", sim.env());
-    let link = FaultyNode::new(node, sim.env());
-    link.set_for(Op::Extend, Fault::delay(Duration::ZERO, Duration::from_millis(1)));
-    let locks = sim.block_on(Locks::builder().env(sim.env()).node(link).build()).unwrap();
-    let guard = sim.block_on(locks.lock(stage.name("late")).acquire()).unwrap();
+    let (stage, world) = (Stage::new(), Simulated::new());
+    world.links[0].set_for(Op::Extend, Fault::delay(Duration::ZERO, Duration::from_millis(1)));
+    let guard = world.run(world.client(&stage).lock(stage.name("late")).acquire()).unwrap();
     let mut extension = Box::pin(guard.extend());
     assert!(futures::FutureExt::now_or_never(&mut extension).is_none());
-    sim.advance(Duration::from_secs(15));
-    sim.block_on(extension).unwrap();
+    world.sim.advance(Duration::from_secs(15));
+    world.run(extension).unwrap();
     let lines = stage.lines().into_iter().filter(|line| line.field("lock") == stage.name("late"));
     assert_eq!(lines.filter(|line| line.level == "WARN").count(), 0);
 }

@@ -16,7 +16,7 @@ use redlock_testkit::support::{LIMIT, eventually, patient, steady_cluster, stead
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 
-use super::text_log::{self, lines_with};
+use crate::text_log::{self, lines_with};
 
 const NAME: &str = "report";
 

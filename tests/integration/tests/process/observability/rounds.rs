@@ -1,16 +1,13 @@
 //! Each round logs one event that explains its verdict.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use redlock::backend::memory::MemoryNode;
-use redlock::node::Node;
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
-use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{Lock, Locks, Protections};
+use redlock::{Lock, Locks};
 
 use super::journal::Line;
+use super::simulated::Simulated;
 use super::stage::Stage;
 
 const NODE_TIMEOUT: Duration = Duration::from_millis(50);
@@ -18,31 +15,18 @@ const NODE_TIMEOUT: Duration = Duration::from_millis(50);
 /// Three nodes on virtual time, and one name.
 struct Fixture {
     stage: Stage,
-    sim: VirtualEnv,
-    nodes: [Arc<FaultyNode>; 3],
+    world: Simulated,
     name: String,
 }
 
 impl Fixture {
     fn new() -> Self {
         let stage = Stage::new();
-        let sim = VirtualEnv::new(1);
-        let nodes = ["a", "b", "c"].map(|address| {
-            FaultyNode::new(MemoryNode::guarded(address, sim.env(), Protections::default()), sim.env())
-        });
-
-        let fixture = Self { name: stage.name("logged"), stage, sim, nodes };
-        fixture.sim.block_on(fixture.builder().init()).unwrap();
-        fixture
-    }
-
-    fn builder(&self) -> redlock::LocksBuilder {
-        let builder = Locks::builder().env(self.sim.env()).node_timeout(NODE_TIMEOUT);
-        self.nodes.iter().fold(builder, |builder, node| builder.node(Arc::clone(node) as Arc<dyn Node>))
+        Self { name: stage.name("logged"), world: Simulated::with_nodes(&["a", "b", "c"]), stage }
     }
 
     fn client(&self) -> Locks {
-        self.sim.block_on(self.builder().build()).unwrap()
+        self.world.build(&self.stage, self.world.builder().node_timeout(NODE_TIMEOUT))
     }
 
     /// The lock, for a new client.
@@ -51,7 +35,7 @@ impl Fixture {
     }
 
     fn events(&self) -> Vec<Line> {
-        self.sim.advance(Duration::from_millis(1));
+        self.world.sim.advance(Duration::from_millis(1));
         self.stage.events("round has ended", "lock", &self.name)
     }
 
@@ -80,10 +64,10 @@ fn summary(line: &Line) -> String {
 #[test]
 fn each_round_is_logged_once() {
     let fixture = Fixture::new();
-    let guard = fixture.sim.block_on(fixture.lock().acquire()).unwrap();
-    assert!(fixture.sim.block_on(fixture.lock().try_acquire()).unwrap().is_none());
-    fixture.sim.block_on(guard.extend()).unwrap();
-    fixture.sim.block_on(guard.release()).unwrap();
+    let guard = fixture.world.run(fixture.lock().acquire()).unwrap();
+    assert!(fixture.world.run(fixture.lock().try_acquire()).unwrap().is_none());
+    fixture.world.run(guard.extend()).unwrap();
+    fixture.world.run(guard.release()).unwrap();
 
     assert_eq!(
         fixture.verdicts(),
@@ -96,7 +80,7 @@ fn each_round_is_logged_once() {
 fn dropped_reader_logs_its_release() {
     let fixture = Fixture::new();
     let lock = fixture.lock().shared();
-    drop(fixture.sim.block_on(lock.acquire()).unwrap());
+    drop(fixture.world.run(lock.acquire()).unwrap());
 
     assert_eq!(fixture.verdicts(), ["acquire shared: granted", "release: released"]);
     fixture.assert_round("release: released", "a: released; b: released; c: released");
@@ -106,13 +90,13 @@ fn dropped_reader_logs_its_release() {
 fn silent_nodes_are_named() {
     let fixture = Fixture::new();
     let lock = fixture.lock();
-    let guard = fixture.sim.block_on(lock.acquire()).unwrap();
+    let guard = fixture.world.run(lock.acquire()).unwrap();
 
-    fixture.nodes[1].hang();
-    fixture.nodes[2].hang();
-    fixture.sim.block_on(guard.extend()).unwrap_err();
-    fixture.sim.block_on(guard.release()).unwrap_err();
-    fixture.sim.block_on(lock.try_acquire()).unwrap_err();
+    fixture.world.links[1].hang();
+    fixture.world.links[2].hang();
+    fixture.world.run(guard.extend()).unwrap_err();
+    fixture.world.run(guard.release()).unwrap_err();
+    fixture.world.run(lock.try_acquire()).unwrap_err();
 
     assert_eq!(fixture.round("extend: unavailable").field("took"), "50ms");
     fixture.assert_round("extend: unavailable", "a: granted; b: no reply within 50.0ms; c: no reply");
@@ -124,9 +108,9 @@ fn silent_nodes_are_named() {
 fn cancelled_acquire_logs_its_clean_up() {
     let fixture = Fixture::new();
     let lock = fixture.lock();
-    fixture.nodes.iter().for_each(|node| node.hang());
+    fixture.world.links.iter().for_each(|node| node.hang());
     assert!(lock.acquire().now_or_never().is_none());
-    fixture.nodes.iter().for_each(FaultyNode::resume);
+    fixture.world.links.iter().for_each(FaultyNode::resume);
 
     fixture.assert_round("acquire: cancelled", "a: no reply yet");
     fixture.assert_round("clean up: done", "a: released");
@@ -137,9 +121,9 @@ fn raise_names_the_node_that_was_behind() {
     let fixture = Fixture::new();
     let lock = fixture.lock();
     for absent in [0, 0, 2] {
-        fixture.nodes[absent].next(Op::Acquire, Fault::refuse());
-        let guard = fixture.sim.block_on(lock.acquire()).unwrap();
-        fixture.sim.block_on(guard.release()).unwrap();
+        fixture.world.links[absent].next(Op::Acquire, Fault::refuse());
+        let guard = fixture.world.run(lock.acquire()).unwrap();
+        fixture.world.run(guard.release()).unwrap();
     }
 
     fixture.assert_round("raise: done", "a: raised; b: not asked; c: not asked");
@@ -148,8 +132,8 @@ fn raise_names_the_node_that_was_behind() {
 #[test]
 fn revocation_is_logged_on_both_sides() {
     let fixture = Fixture::new();
-    let _guard = fixture.sim.block_on(fixture.lock().acquire()).unwrap();
-    fixture.sim.block_on(fixture.client().revoke(&fixture.name)).unwrap();
+    let _guard = fixture.world.run(fixture.lock().acquire()).unwrap();
+    fixture.world.run(fixture.client().revoke(&fixture.name)).unwrap();
 
     fixture.assert_round("inspect: held", "a: held (");
     fixture.assert_round("revoke: done", "a: revoked; b: revoked; c: revoked");
@@ -160,8 +144,8 @@ fn revocation_is_logged_on_both_sides() {
 fn job_that_is_not_due_logs_its_period() {
     let fixture = Fixture::new();
     let job = fixture.lock().once_per(Duration::from_secs(60));
-    drop(fixture.sim.block_on(job.acquire()).unwrap());
-    assert!(fixture.sim.block_on(job.try_acquire()).unwrap().is_none());
+    drop(fixture.world.run(job.acquire()).unwrap());
+    assert!(fixture.world.run(job.try_acquire()).unwrap().is_none());
 
     fixture.assert_round("read period: replied", "a: no record");
     fixture.assert_round("write period: replied", "a: stored");
@@ -171,8 +155,8 @@ fn job_that_is_not_due_logs_its_period() {
 #[test]
 fn lists_are_logged() {
     let fixture = Fixture::new();
-    fixture.sim.block_on(fixture.client().list()).unwrap();
-    fixture.sim.block_on(fixture.client().periods()).unwrap();
+    fixture.world.run(fixture.client().list()).unwrap();
+    fixture.world.run(fixture.client().periods()).unwrap();
 
     for operation in ["list", "list periods"] {
         let lists = fixture.stage.events("round has ended", "operation", operation);
@@ -187,8 +171,8 @@ fn lists_are_logged() {
 fn refusal_within_the_process_is_logged() {
     let fixture = Fixture::new();
     let lock = fixture.lock();
-    let _guard = fixture.sim.block_on(lock.acquire()).unwrap();
-    fixture.sim.block_on(lock.wait_at_most(Duration::from_secs(1)).acquire()).unwrap_err();
+    let _guard = fixture.world.run(lock.acquire()).unwrap();
+    fixture.world.run(lock.wait_at_most(Duration::from_secs(1)).acquire()).unwrap_err();
 
     let event = fixture.stage.only("acquisition has ended without a round of its own", "lock", &fixture.name);
     assert_eq!(event.field("outcome"), "busy");

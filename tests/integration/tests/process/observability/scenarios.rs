@@ -24,6 +24,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{LockGuard, Locks, LocksBuilder, Protections};
 use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
 
+use crate::observability::simulated::Simulated;
 use crate::observability::stage::Stage;
 
 /// Defines a test for each scenario, and `ALL`.
@@ -46,13 +47,11 @@ scenarios! {
         a_lock_is_used,
         a_client_is_overloaded,
         a_node_lags,
-        #[ignore = "second tier: needs real time"]
         nobody_can_have_it,
         counters_are_behind,
         node_sends_no_notifications,
         replies_are_misplaced,
         a_lock_is_handed_over,
-        #[ignore = "second tier: needs real time"]
         holder_acquires_its_own_lock,
         waiter_behind_an_abandoned_step_is_not_blamed,
         a_blocking_call_is_made_in_an_async_task,
@@ -74,9 +73,7 @@ scenarios! {
         token_is_forgotten,
         clean_up_is_cancelled,
         cut_off_leader_counts_as_lost,
-        #[ignore = "second tier: needs real time"]
         a_leader_stalls_and_panics,
-        #[ignore = "second tier: needs real time"]
         an_election_is_won_too_late,
     }
     addresses {
@@ -89,7 +86,6 @@ scenarios! {
         long_takeover_delay_is_named_once,
     }
     holds {
-        #[ignore = "second tier: needs real time"]
         renewal_fails_for_a_while,
         step_takes_too_long,
         step_is_abandoned,
@@ -98,13 +94,10 @@ scenarios! {
         many_locks_fail_in_few_lines,
         somebody_else_has_it,
         somebody_revokes_it,
-        #[ignore = "second tier: needs real time"]
         validity_ends,
         work_finishes_under_a_lost_lock,
-        renewal_is_limited,
         stray_key_is_removed,
         keys_are_gone_at_release,
-        a_release_is_not_confirmed,
         a_shutdown_runs_out_of_time,
     }
     jobs {

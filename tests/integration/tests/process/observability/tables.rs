@@ -56,7 +56,7 @@ fn metrics_agree(stages: &[Stage]) {
                 let words = labels.entry(label.clone()).or_default();
                 if label == "node" {
                     let is_address = ["127.0.0.1:", "localhost:"].iter().any(|host| value.contains(host));
-                    assert!(is_address || value == "memory", "{value}");
+                    assert!(is_address || value.starts_with("memory"), "{value}");
                 } else if label == "election" {
                     assert!(value.starts_with("chief-") || value.starts_with("late-"), "{value}");
                 } else {

@@ -8,8 +8,9 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::support::{eventually, patient, steady_cluster, steady_sentinels};
 
+use crate::secrets::Witness;
 use crate::secrets::secret::Secret;
-use crate::secrets::{Witness, captured};
+use crate::text_log;
 
 const PASSWORDS: [&str; 6] = [
     "quokka zebra",
@@ -21,7 +22,7 @@ const PASSWORDS: [&str; 6] = [
 ];
 
 fn witness() -> Witness {
-    captured::start();
+    text_log::start(tracing::Level::TRACE);
     let witness = Witness::default();
     for part in ["quokka", "zebra"] {
         witness.secret(Secret::new("a part of the password", part));

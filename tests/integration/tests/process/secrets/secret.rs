@@ -1,5 +1,7 @@
 //! The encodings in which a secret could leak.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 /// A value that no output may contain.
 pub(crate) struct Secret {
     /// The secret's name in a failure message.
@@ -13,7 +15,8 @@ impl Secret {
         let mut forms = vec![
             percent_encoded(bytes, "%"),
             percent_encoded(bytes, "%").to_lowercase(),
-            base64(bytes),
+            // Whole groups of three bytes match whatever follows the secret.
+            BASE64_STANDARD.encode(&bytes[..bytes.len() / 3 * 3]),
             hex(bytes),
             hex(bytes).to_uppercase(),
             // As Debug prints a list of bytes.
@@ -53,17 +56,6 @@ pub(crate) fn percent_encoded(bytes: &[u8], sign: &str) -> String {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Encodes only whole groups of three bytes, so that the result matches whatever follows the
-/// secret.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let group = |group: &[u8]| {
-        let bits = group.iter().fold(0_usize, |bits, byte| bits << 8 | usize::from(*byte));
-        [18, 12, 6, 0].map(|shift| char::from(DIGITS[bits >> shift & 63]))
-    };
-    bytes.as_chunks::<3>().0.iter().flat_map(|three| group(three)).collect()
 }
 
 #[test]

@@ -12,7 +12,7 @@ use redlock_testkit::asking::{acquire, name};
 use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
 
-use super::{Stage, faulty, first, fleet};
+use super::{Simulated, Stage, faulty, fleet};
 
 /// Acquired, refused, cancelled, extended, released.
 pub(super) fn a_lock_is_used(stage: &Stage) {
@@ -45,32 +45,29 @@ pub(super) fn a_node_lags(stage: &Stage) {
 }
 
 pub(super) fn a_client_is_overloaded(stage: &Stage) {
-    let fleet = fleet(1);
-    let link = faulty(fleet.server(0), false);
-    let builder =
-        Locks::builder().restart_guard(false).ttl(support::LONG).node_timeout(support::NODE_TIMEOUT);
-    let locks = stage.build(builder.node(link.clone()).max_rounds(1));
+    let world = Simulated::new();
+    let locks = world.build(stage, world.builder().node_timeout(support::NODE_TIMEOUT).max_rounds(1));
     // The rounds of all callers would take twice the wait limit.
-    link.set_for(Op::Acquire, Fault::delay(Duration::ZERO, Duration::from_millis(100)));
+    world.links[0].set_for(Op::Acquire, Fault::delay(Duration::ZERO, Duration::from_millis(100)));
     let lock = |index| locks.lock(stage.name(&format!("many-{index}"))).wait_at_most(Duration::from_secs(5));
-    let results = block_on(futures::future::join_all((0..100).map(|index| lock(index).acquire())));
+    let results = world.run(futures::future::join_all((0..100).map(|index| lock(index).acquire())));
     assert!(results.iter().any(|result| result.as_ref().is_err_and(AcquireError::is_overloaded)));
     assert_eq!(stage.recorder.value("redlock_throttled_waiters", &[]), 0.0);
 }
 
 /// No quorum replies, even for longer than a TTL. Nothing can be acquired then.
 pub(super) fn nobody_can_have_it(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
-    first(&fleet, 2).for_each(RedisServer::kill);
-    let refused = block_on(locks.lock(stage.name("none")).try_acquire()).unwrap_err();
+    let world = Simulated::with_nodes(&["memory-1", "memory-2", "memory-3"]);
+    let locks = world.client(stage);
+    world.cut_off();
+    let refused = world.run(locks.lock(stage.name("none")).try_acquire()).unwrap_err();
     assert!(matches!(refused, AcquireError::Unavailable { .. }), "{refused}");
     let lock = locks.lock(stage.name("none")).ttl(Duration::from_millis(100));
-    block_on(lock.wait_at_most(Duration::from_secs(2)).acquire()).unwrap_err();
+    world.run(lock.wait_at_most(Duration::from_secs(2)).acquire()).unwrap_err();
     let waits = stage.only("acquisition waits for nodes", "lock", &stage.name("none"));
     assert!(waits.field("reason").contains("2 of 3 nodes are needed, "), "{waits:?}");
-    block_on(locks.shutdown(Duration::ZERO));
-    assert!(matches!(block_on(locks.lock(stage.name("none")).try_acquire()), Err(AcquireError::ShutDown)));
+    world.run(locks.shutdown(Duration::ZERO));
+    assert!(matches!(world.run(locks.lock(stage.name("none")).try_acquire()), Err(AcquireError::ShutDown)));
 }
 
 /// The fencing counters of both nodes differ, and both must store the token.
@@ -161,11 +158,11 @@ pub(super) fn a_lock_is_handed_over(stage: &Stage) {
 
 /// A task waits for a lock that it holds itself.
 pub(super) fn holder_acquires_its_own_lock(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let lock = locks.lock(stage.name("again")).ttl(Duration::from_secs(1));
-    let _guard = block_on(lock.acquire()).unwrap();
-    let error = block_on(lock.wait_at_most(Duration::from_millis(2_500)).acquire()).unwrap_err();
+    let _guard = world.run(lock.acquire()).unwrap();
+    let error = world.run(lock.wait_at_most(Duration::from_millis(2_500)).acquire()).unwrap_err();
     assert!(error.to_string().contains("this process held it throughout"), "{error}");
     let said = "acquisition waits for a lock that this process holds itself";
     assert_eq!(stage.only(said, "lock", &stage.name("again")).level, "WARN");
@@ -173,14 +170,14 @@ pub(super) fn holder_acquires_its_own_lock(stage: &Stage) {
 
 /// The waiter waits for longer than its TTL, but only for an abandoned step.
 pub(super) fn waiter_behind_an_abandoned_step_is_not_blamed(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let lock = locks.lock(stage.name("abandoned"));
-    let guard = block_on(lock.acquire()).unwrap();
+    let guard = world.run(lock.acquire()).unwrap();
     drop(guard.step(Duration::from_secs(3)));
     drop(guard);
 
-    drop(block_on(lock.ttl(Duration::from_secs(2)).acquire()).unwrap());
+    drop(world.run(lock.ttl(Duration::from_secs(2)).acquire()).unwrap());
     let said = "acquisition waits for a lock that this process holds itself";
     assert_eq!(stage.said(said, "lock", &stage.name("abandoned")), 0);
 }

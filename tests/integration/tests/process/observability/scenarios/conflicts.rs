@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock_testkit::support;
 
-use super::{Stage, fleet};
+use super::{Simulated, Stage, fleet};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -53,23 +53,24 @@ pub(super) fn long_risk_margin_is_named_once(stage: &Stage) {
 }
 
 pub(super) fn renew_limit_of_a_leader_is_named_once(stage: &Stage) {
-    let fleet = fleet(1);
+    let world = Simulated::new();
     let limit = Duration::from_millis(7);
 
-    let advised = stage.build(support::builder(&fleet));
-    drop(block_on(advised.lock(stage.name("limited")).renew_at_most(limit).acquire()).unwrap());
-    let _unlimited = block_on(stage.election(&advised, "chief-unlimited").campaign()).unwrap();
+    let advised = world.client(stage);
+    drop(world.run(advised.lock(stage.name("limited")).renew_at_most(limit).acquire()).unwrap());
+    let _unlimited = world.run(stage.election(&advised, "chief-unlimited").campaign()).unwrap();
     assert!(advice_for(stage, "after 7ms").is_empty());
 
-    let locks = stage.build(support::builder(&fleet).ttl(support::SHORT_TTL).renew_at_most(limit));
-    let election = stage.election(&locks, "chief-limited").stop_margin(support::SHORT_TTL / 2);
-    let leadership = block_on(election.campaign()).unwrap();
-    block_on(leadership.stop_requested());
+    let locks = world.build(stage, world.builder().renew_at_most(limit));
+    let election = stage.election(&locks, "chief-limited").stop_margin(locks.ttl() / 2);
+    let leadership = world.run(election.campaign()).unwrap();
+    world.run(leadership.stop_requested());
     drop(leadership);
+    world.sim.advance(SECOND);
 
     stage.only("leadership is lost", "election", &stage.name("chief-limited"));
     assert_eq!(stage.recorder.value("redlock_election_ends_total", &[("end", "renew_limit")]), 1.0);
 
-    drop(block_on(election.campaign()).unwrap());
+    drop(world.run(election.campaign()).unwrap());
     assert_eq!(advice_for(stage, "a leader stops renewing after 7ms").len(), 1);
 }

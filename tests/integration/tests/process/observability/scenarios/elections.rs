@@ -1,16 +1,14 @@
 //! Leaders and candidates.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::servers::RedisServer;
-use redlock::{ExtendError, Locks, LostReason, StopReason, Term};
+use redlock::{ExtendError, LockName, LostReason, StopReason, Term};
 use redlock_testkit::support::{self, eventually};
 
-use super::{MAX_TTL, OUTLASTS_STALL, Stage, await_key, faulty, first, fleet};
+use super::{Simulated, Stage, await_key, first, fleet};
 
 /// A leadership is won, refused to a rival, resigned, lost and kept too long. Other campaigns fail.
 pub(super) fn leaders_come_and_go(stage: &Stage) {
@@ -60,13 +58,13 @@ pub(super) fn leaders_come_and_go(stage: &Stage) {
 }
 
 pub(super) fn a_leader_stalls_and_panics(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let name = stage.name("chief-stuck");
-    let election = stage.election(&locks, "chief-stuck").ttl(MAX_TTL).heartbeat_timeout(Duration::ZERO);
-    let leadership = block_on(election.campaign()).unwrap();
-    assert_eq!(block_on(leadership.lost()), Some(LostReason::Stalled));
-    eventually("the loss is logged", || stage.said("leadership is lost", "election", &name) == 1);
+    let election = stage.election(&locks, "chief-stuck").heartbeat_timeout(Duration::ZERO);
+    let leadership = world.run(election.campaign()).unwrap();
+    assert_eq!(world.run(leadership.lost()), Some(LostReason::Stalled));
+    stage.only("leadership is lost", "election", &name);
     stage.only("work of leader has stalled; leadership is not renewed any more", "election", &name);
     assert_eq!(stage.recorder.value("redlock_election_stalls_total", &[("election", name.as_str())]), 1.0);
     let panics = std::panic::AssertUnwindSafe(move || {
@@ -78,14 +76,14 @@ pub(super) fn a_leader_stalls_and_panics(stage: &Stage) {
 }
 
 pub(super) fn work_of_a_leader_fails(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let (name, election) = (stage.name("chief-failing"), stage.election(&locks, "chief-failing"));
     let work = |_| async {
         election.retire();
         Err("the database is down")
     };
-    block_on(election.keep_running(work)).unwrap();
+    world.run(election.keep_running(work)).unwrap();
     assert_eq!(
         stage.only("work of leader has failed", "election", &name).field("reason"),
         "the database is down"
@@ -97,15 +95,15 @@ pub(super) fn work_of_a_leader_fails(stage: &Stage) {
 }
 
 pub(super) fn clean_up_fails_after_a_refused_step(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let (name, election) = (stage.name("chief-refused"), &stage.election(&locks, "chief-refused"));
     let work = |term: Term| async move {
         election.retire();
         term.step(Duration::from_secs(1)).unwrap_err();
         Err("the checkpoint was not saved")
     };
-    block_on(election.keep_running(work)).unwrap();
+    world.run(election.keep_running(work)).unwrap();
 
     let event = stage.only("work of leader has ended after a refused step", "election", &name);
     assert_eq!(event.field("reason"), "the checkpoint was not saved");
@@ -114,31 +112,28 @@ pub(super) fn clean_up_fails_after_a_refused_step(stage: &Stage) {
 
 /// The announcement of the winner takes longer than its validity.
 pub(super) fn an_election_is_won_too_late(stage: &Stage) {
-    let fleet = fleet(1);
-    let faulty = faulty(fleet.server(0), false);
-    faulty.set_for(Op::Extend, Fault::drop_request());
+    let world = Simulated::new();
+    world.links[0].set_for(Op::Extend, Fault::drop_request());
     let ttl = Duration::from_millis(300);
-    let builder = Locks::builder().node(Arc::clone(&faulty) as Arc<dyn Node>).ttl(ttl).node_timeout(ttl);
-    let locks = stage.build(builder.restart_guard(false));
-    let election = stage.election(&locks, "late");
+    let locks = world.build(stage, world.builder().ttl(ttl).node_timeout(ttl));
+
+    assert!(world.run(stage.election(&locks, "late").try_campaign()).unwrap().is_none());
+
     let name = stage.name("late");
-    eventually("it was won too late", || {
-        assert!(block_on(election.try_campaign()).is_ok_and(|won| won.is_none()));
-        stage.said("election was won too late; campaigning again", "election", &name) > 0
-    });
+    stage.only("election was won too late; campaigning again", "election", &name);
     let labels = [("election", name.as_str()), ("reason", "late")];
-    assert!(stage.recorder.value("redlock_election_failures_total", &labels) >= 1.0);
+    assert_eq!(stage.recorder.value("redlock_election_failures_total", &labels), 1.0);
 }
 
 pub(super) fn cut_off_leader_counts_as_lost(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet).ttl(OUTLASTS_STALL));
-    let election = stage.election(&locks, "chief-cut-off").stop_margin(OUTLASTS_STALL / 2);
-    let mut leadership = block_on(election.campaign()).unwrap();
+    let world = Simulated::new();
+    let locks = world.client(stage);
+    let election = stage.election(&locks, "chief-cut-off").stop_margin(locks.ttl() / 2);
+    let mut leadership = world.run(election.campaign()).unwrap();
 
-    fleet.server(0).kill();
-    assert_eq!(block_on(leadership.stop_requested()), StopReason::AtRisk);
-    block_on(leadership.resign()).unwrap();
+    world.cut_off();
+    assert_eq!(world.run(leadership.stop_requested()), StopReason::AtRisk);
+    world.run(leadership.resign()).unwrap();
 
     let name = stage.name("chief-cut-off");
     let warning = stage.only("leadership is lost", "election", &name);
@@ -149,8 +144,8 @@ pub(super) fn cut_off_leader_counts_as_lost(stage: &Stage) {
 }
 
 pub(super) fn clean_up_is_cancelled(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let election = &stage.election(&locks, "chief-untidy").grace(Duration::from_millis(10));
     let work = |term: Term| async move {
         election.retire();
@@ -158,7 +153,7 @@ pub(super) fn clean_up_is_cancelled(stage: &Stage) {
         std::future::pending::<std::io::Result<()>>().await
     };
 
-    block_on(election.keep_running(work)).unwrap();
+    world.run(election.keep_running(work)).unwrap();
 
     let warning = stage.only("clean-up of leader was cancelled", "election", &stage.name("chief-untidy"));
     assert_eq!(warning.field("reason"), "the grace period of 10ms has passed");
@@ -180,22 +175,22 @@ pub(super) fn token_outlasts_the_grace(stage: &Stage) {
 /// The warning names the token that is left, and neither a dropped one nor one whose owner is still
 /// there.
 pub(super) fn token_is_forgotten(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet).ttl(support::SHORT_TTL));
-    let guard = block_on(locks.lock(stage.name("owned")).acquire()).unwrap();
+    let world = Simulated::new();
+    let locks = world.client(stage);
+    let guard = world.run(locks.lock(stage.name("owned")).acquire()).unwrap();
     let _owned = guard.working();
 
     let name = stage.name("chief-forgetful");
-    let leadership = block_on(stage.election(&locks, "chief-forgetful").campaign()).unwrap();
+    let leadership = world.run(stage.election(&locks, "chief-forgetful").campaign()).unwrap();
     let dropped = leadership.working();
     let _forgotten = leadership.working();
     let place = format!("{}:{}", file!(), line!() - 1);
     drop((leadership, dropped));
 
     let text = "lock is kept only by a work token";
-    eventually("the token is reported", || stage.said(text, "lock", &name) > 0);
+    world.sim.advance(2 * locks.ttl());
     let warning = stage.only(text, "lock", &name);
     assert_eq!(warning.field("taken_at").rsplit_once(':').unwrap().0, place);
     assert_eq!(stage.said(text, "lock", &stage.name("owned")), 0);
-    assert_eq!(support::servers_with(&fleet, &format!("redlock:{name}")), 1);
+    assert!(world.stores[0].is_held_by_anyone(&LockName::new(&name).unwrap()));
 }

@@ -7,25 +7,24 @@ use redlock::testing::servers::RedisServer;
 use redlock::{ExtendError, LockGuard, LockState, LostReason, ReleaseError};
 use redlock_testkit::support::{self, eventually};
 
-use super::{OUTLASTS_STALL, Stage, first, fleet, held_everywhere};
+use super::{OUTLASTS_STALL, Simulated, Stage, first, fleet, held_everywhere};
 
-/// A majority hangs, several renewals fail, and the next one succeeds.
+/// The node hangs, several renewals fail, and the next one succeeds.
 pub(super) fn renewal_fails_for_a_while(stage: &Stage) {
-    let fleet = fleet(3);
-    let builder = support::builder(&fleet).node_timeout(Duration::from_millis(50));
-    let locks = stage.build(builder);
-    let guard = block_on(locks.lock(stage.name("shaky")).acquire()).unwrap();
-    first(&fleet, 2).for_each(|server| server.pause().unwrap());
+    let world = Simulated::new();
+    let locks = world.client(stage);
+    let guard = world.run(locks.lock(stage.name("shaky")).acquire()).unwrap();
+    world.links[0].hang();
     for _ in 0..3 {
-        assert!(matches!(block_on(guard.extend()), Err(ExtendError::Failed { .. })));
+        assert!(matches!(world.run(guard.extend()), Err(ExtendError::Failed { .. })));
     }
     assert!(matches!(guard.state(), LockState::Suspect { .. }));
-    first(&fleet, 2).for_each(|server| server.resume().unwrap());
-    eventually("renewal succeeds", || block_on(guard.extend()).is_ok());
+    world.links[0].resume();
+    world.run(guard.extend()).unwrap();
 
     let lock = stage.name("shaky");
     let suspect = stage.only("renewal fails; lock is held until its validity ends", "lock", &lock);
-    assert!(suspect.field("nodes").contains("127.0.0.1:"), "{suspect:?}");
+    assert!(suspect.field("nodes").contains("memory"), "{suspect:?}");
     assert!(suspect.field("remaining").contains('s'), "{suspect:?}");
     stage.only("renewal succeeds again", "lock", &lock);
     let rounds = stage.events("round has ended", "lock", &lock);
@@ -69,21 +68,20 @@ pub(super) fn somebody_else_has_it(stage: &Stage) {
 
 /// An operator revokes the lock.
 pub(super) fn somebody_revokes_it(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
-    let lock = locks.lock(stage.name("revoked")).ttl(OUTLASTS_STALL);
-    let guard = block_on(lock.acquire()).unwrap();
-    assert!(block_on(support::connect(&fleet).revoke(stage.name("revoked"))).unwrap().is_some());
+    let world = Simulated::new();
+    let locks = world.client(stage);
+    let guard = world.run(locks.lock(stage.name("revoked")).acquire()).unwrap();
+    assert!(world.run(world.client(stage).revoke(stage.name("revoked"))).unwrap().is_some());
     assert_eq!(guard.state(), LockState::Lost(LostReason::Revoked));
 }
 
 /// Every renewal fails.
 pub(super) fn validity_ends(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
-    let guard = block_on(locks.lock(stage.name("expired")).ttl(Duration::from_secs(1)).acquire()).unwrap();
-    first(&fleet, 2).for_each(RedisServer::kill);
-    assert_eq!(block_on(guard.lost()), Some(LostReason::Expired));
+    let world = Simulated::new();
+    let locks = world.client(stage);
+    let guard = world.run(locks.lock(stage.name("expired")).acquire()).unwrap();
+    world.cut_off();
+    assert_eq!(world.run(guard.lost()), Some(LostReason::Expired));
     drop(guard);
 
     let lost = stage.only("lock is lost", "lock", &stage.name("expired"));
@@ -97,19 +95,19 @@ pub(super) fn validity_ends(stage: &Stage) {
 
 /// Finished work must not be repeated just because its lock was lost.
 pub(super) fn work_finishes_under_a_lost_lock(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
-    let lock = |name| locks.lock(stage.name(name)).ttl(Duration::from_millis(200));
-    let guard = block_on(lock("done late").renew_at_most(Duration::ZERO).acquire()).unwrap();
-    block_on(guard.lost());
-    block_on(guard.finish());
+    let world = Simulated::new();
+    let locks = world.client(stage);
+    let guard =
+        world.run(locks.lock(stage.name("done late")).renew_at_most(Duration::ZERO).acquire()).unwrap();
+    assert_eq!(world.run(guard.lost()), Some(LostReason::RenewLimit));
+    world.run(guard.finish());
     let said = "lock was not held any more when it was released";
     let told = stage.only(said, "lock", &stage.name("done late"));
     assert!(told.level == "WARN" && told.field("reason").contains("renewLimit"), "{told:?}");
 
-    let guard = block_on(locks.lock(stage.name("done")).acquire()).unwrap();
-    first(&fleet, 2).for_each(RedisServer::kill);
-    block_on(guard.finish());
+    let guard = world.run(locks.lock(stage.name("done")).acquire()).unwrap();
+    world.cut_off();
+    world.run(guard.finish());
     let said = "release is not confirmed; it goes on in the background";
     assert_eq!(stage.only(said, "lock", &stage.name("done")).level, "INFO");
 }
@@ -134,16 +132,6 @@ pub(super) fn stray_key_is_removed(stage: &Stage) {
     assert_eq!(stage.only("stray key was removed", "lock", &name).field("node"), fleet.server(2).address());
 }
 
-/// The lock reaches its renewal limit.
-pub(super) fn renewal_is_limited(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
-    let lock =
-        locks.lock(stage.name("limited")).ttl(Duration::from_millis(200)).renew_at_most(Duration::ZERO);
-    let guard = block_on(lock.acquire()).unwrap();
-    assert_eq!(block_on(guard.lost()), Some(LostReason::RenewLimit));
-}
-
 /// The keys were deleted without the holder noticing.
 pub(super) fn keys_are_gone_at_release(stage: &Stage) {
     let fleet = fleet(3);
@@ -153,15 +141,6 @@ pub(super) fn keys_are_gone_at_release(stage: &Stage) {
         drop(server.command(&["DEL", &format!("redlock:{}", stage.name("gone"))]).unwrap())
     });
     assert!(matches!(block_on(guard.release()), Err(ReleaseError::NotHeld { reason: None, .. })));
-}
-
-/// A majority is down.
-pub(super) fn a_release_is_not_confirmed(stage: &Stage) {
-    let fleet = fleet(3);
-    let locks = stage.build(support::builder(&fleet));
-    let guard = block_on(locks.lock(stage.name("unconfirmed")).acquire()).unwrap();
-    first(&fleet, 2).for_each(RedisServer::kill);
-    assert!(matches!(block_on(guard.release()), Err(ReleaseError::Unconfirmed { .. })));
 }
 
 /// Somebody still holds a lock.
@@ -242,12 +221,12 @@ pub(super) fn step_is_abandoned(stage: &Stage) {
 }
 
 pub(super) fn cancelled_work_counts_as_lost(stage: &Stage) {
-    let fleet = fleet(1);
-    let locks = stage.build(support::builder(&fleet).ttl(OUTLASTS_STALL));
+    let world = Simulated::new();
+    let locks = world.client(stage);
     let name = stage.name("cancelled");
 
-    let result = block_on(locks.lock(&name).stop_margin(OUTLASTS_STALL / 2).run(|_| {
-        fleet.server(0).kill();
+    let result = world.run(locks.lock(&name).stop_margin(locks.ttl() / 2).run(|_| {
+        world.cut_off();
         std::future::pending::<()>()
     }));
     assert!(matches!(result, Err(redlock::RunError::Lost(LostReason::Expired))), "{result:?}");

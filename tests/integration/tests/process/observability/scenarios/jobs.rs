@@ -1,34 +1,26 @@
 //! Periodic jobs that fail, or cannot run.
 
 use std::future::ready;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join;
-use redlock::backend::memory::MemoryNode;
-use redlock::testing::faulty::{Fault, FaultyNode};
-use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{Held, Lock, Locks, StepError};
 
-use super::Stage;
+use super::{Simulated, Stage};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 struct Replica {
-    sim: VirtualEnv,
-    node: Arc<FaultyNode>,
+    world: Simulated,
     locks: Locks,
     name: String,
 }
 
 impl Replica {
     fn new(stage: &Stage) -> Self {
-        let sim = VirtualEnv::new(1);
-        let node = FaultyNode::new(MemoryNode::new("memory", sim.env()), sim.env());
-        let builder = Locks::builder().node(node.clone()).env(sim.env());
-        let locks = metrics::with_local_recorder(&stage.recorder, || sim.block_on(builder.build())).unwrap();
-        Self { sim, node, locks, name: stage.name("report") }
+        let world = Simulated::new();
+        Self { locks: world.client(stage), world, name: stage.name("report") }
     }
 
     fn job(&self) -> Lock {
@@ -38,10 +30,10 @@ impl Replica {
     /// Runs the loop for a minute, and shuts down.
     fn run<W: Future<Output = Result<(), String>>>(&self, job: &Lock, work: impl FnMut(Held) -> W) {
         let shutdown = async {
-            self.sim.sleep(MINUTE).await;
+            self.world.sim.sleep(MINUTE).await;
             self.locks.shutdown(MINUTE).await
         };
-        self.sim.block_on(join(job.keep_running(work), shutdown)).0.unwrap();
+        self.world.run(join(job.keep_running(work), shutdown)).0.unwrap();
     }
 }
 
@@ -66,7 +58,7 @@ pub(super) fn job_is_stopped_by_a_shutdown(stage: &Stage) {
 
 pub(super) fn job_cannot_reach_its_nodes(stage: &Stage) {
     let replica = Replica::new(stage);
-    replica.node.set(Fault::refuse());
+    replica.world.cut_off();
     replica.run(&replica.job().wait_at_most(Duration::from_secs(1)), |_| ready(Ok(())));
 
     stage.only("periodic job cannot start", "lock", &replica.name);
@@ -75,7 +67,7 @@ pub(super) fn job_cannot_reach_its_nodes(stage: &Stage) {
 pub(super) fn success_is_not_recorded(stage: &Stage) {
     let replica = Replica::new(stage);
     replica.run(&replica.job().retry_failed(), |_| {
-        replica.node.set(Fault::refuse());
+        replica.world.cut_off();
         ready(Ok(()))
     });
 
@@ -85,7 +77,7 @@ pub(super) fn success_is_not_recorded(stage: &Stage) {
 /// The advice makes the job due.
 pub(super) fn period_is_shortened(stage: &Stage) {
     let replica = Replica::new(stage);
-    let sim = &replica.sim;
+    let sim = &replica.world.sim;
     drop(sim.block_on(replica.job().acquire()).unwrap());
 
     let corrected = replica.job().once_per(MINUTE);

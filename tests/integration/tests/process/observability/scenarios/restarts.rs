@@ -8,7 +8,7 @@ use redlock::node::{Effect, Node, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
 use redlock_testkit::support::{self, eventually};
 
-use super::{MAX_TTL, OUTLASTS_STALL, Stage, faulty, fleet, guarded};
+use super::{MAX_TTL, Simulated, Stage, faulty, fleet, guarded};
 
 /// One node of three is killed, and tried again several times, before it is back.
 pub(super) fn a_node_goes_and_comes_back(stage: &Stage) {
@@ -54,20 +54,20 @@ pub(super) fn a_new_fleet(stage: &Stage) {
 
 /// A node is down for a while, returns without its data, and gets the lock restored.
 pub(super) fn node_loses_data(stage: &Stage) {
-    let fleet = fleet(3);
-    let ttl = OUTLASTS_STALL;
-    let locks = stage.init(guarded(&fleet).ttl(ttl).max_ttl(ttl));
-    let _guard = block_on(locks.lock(stage.name("restored")).acquire()).unwrap();
-    let node = fleet.server(0).address();
-    fleet.server(0).kill();
-    eventually("it was asked who it is", || stage.said("node probe failed", "node", &node) > 0);
-    fleet.server(0).restart().unwrap();
-    eventually("it has the lock again", || {
-        stage.recorder.value("redlock_restores_total", &[("node", &node)]) > 0.0
-    });
-    eventually("it is admitted", || {
-        stage.recorder.value("redlock_admissions_total", &[("node", &node)]) == 1.0
-    });
+    let node = "memory-emptied";
+    let world = Simulated::with_nodes(&[node, "memory-2", "memory-3"]);
+    let locks = world.client(stage);
+    let _guard = world.run(locks.lock(stage.name("restored")).acquire()).unwrap();
+
+    world.links[0].set(Fault::refuse());
+    world.sim.advance(locks.max_ttl());
+    assert_ne!(stage.said("node probe failed", "node", node), 0);
+
+    world.stores[0].crash_losing_memory();
+    world.links[0].set(Fault::none());
+    world.sim.advance(3 * locks.max_ttl());
+    assert!(stage.recorder.value("redlock_restores_total", &[("node", node)]) > 0.0);
+    assert_eq!(stage.recorder.value("redlock_admissions_total", &[("node", node)]), 1.0);
 }
 
 /// One node is dead, and another one loses its data.

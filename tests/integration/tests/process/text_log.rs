@@ -4,17 +4,25 @@
 use std::io::{self, Write};
 use std::sync::Mutex;
 
+use log::LevelFilter;
 use tracing::Level;
+use tracing_subscriber::fmt::format::FmtSpan;
 
 static TEXT: Mutex<String> = Mutex::new(String::new());
 
 /// Installs the subscriber. The test needs a process of its own.
+///
+/// `TRACE` also captures each span, and every level of the `log` crate.
 pub(crate) fn start(level: Level) {
-    let subscriber = tracing_subscriber::fmt().without_time().with_max_level(level).with_writer(|| Capture);
-    tracing::subscriber::set_global_default(subscriber.finish()).unwrap();
+    let (spans, log_level) = match level {
+        Level::TRACE => (FmtSpan::NEW | FmtSpan::CLOSE, LevelFilter::Trace),
+        _ => (FmtSpan::NONE, LevelFilter::Info),
+    };
+    let subscriber = tracing_subscriber::fmt().without_time().with_max_level(level).with_span_events(spans);
+    tracing::subscriber::set_global_default(subscriber.with_writer(|| Capture).finish()).unwrap();
 
     log::set_logger(&Capture).unwrap();
-    log::set_max_level(log::LevelFilter::Info);
+    log::set_max_level(log_level);
 }
 
 /// The lines that contain `text`.
