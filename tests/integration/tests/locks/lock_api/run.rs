@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::future::{pending, poll_fn, ready};
 use std::ops::ControlFlow;
+use std::panic::AssertUnwindSafe;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -11,6 +12,15 @@ use futures::executor::block_on;
 use futures::future::poll_immediate;
 use redlock::{AcquireError, Held, RunError};
 use redlock_testkit::support::patient;
+
+#[test]
+fn panic_of_the_work_reaches_the_caller() {
+    let locks = block_on(patient().memory().build()).unwrap();
+    let running = locks.lock("a").run(async |_| -> () { panic!("the work has failed") });
+
+    let panic = block_on(AssertUnwindSafe(running).catch_unwind()).unwrap_err();
+    assert_eq!(panic.downcast_ref(), Some(&"the work has failed"));
+}
 
 #[test]
 fn work_is_not_started_without_the_lock() {
