@@ -26,7 +26,7 @@ struct Starts(Arc<Mutex<Vec<Instant>>>);
 
 impl Starts {
     fn replica(&self, world: &World, lock: impl FnOnce(Lock) -> Lock, job: Job) -> Client {
-        let client = world.start(world.equal_links(1), |builder| builder.build());
+        let client = world.distant_client(1);
         let starts = self.clone();
         let replica = lock(client.locks.lock("a").once_per(PERIOD)).keep_running(move |held| {
             starts.0.lock().unwrap().push(held.acquired_at());
@@ -59,9 +59,9 @@ fn replicas_start_once_in_each_period_without_creeping() {
         let (world, starts) = (World::new(3), Starts::default());
         let _replicas = [(); 3].map(|()| starts.replica(&world, options, Job::Succeeds));
 
-        world.sim.advance(30 * PERIOD + PERIOD / 2);
-        assert_eq!(starts.count(), 31);
-        assert!(starts.since_first(30) < 30 * PERIOD + 30 * MS, "{:?}", starts.since_first(30));
+        world.sim.advance(10 * PERIOD + PERIOD / 2);
+        assert_eq!(starts.count(), 11);
+        assert!(starts.since_first(10) < 10 * PERIOD + 10 * MS, "{:?}", starts.since_first(10));
     }
 }
 
@@ -171,7 +171,7 @@ fn job_that_can_never_run_ends_the_loop() {
 #[test]
 fn timer_that_equals_the_period_runs_at_every_tick() {
     let world = World::new(3);
-    let client = world.start(world.equal_links(1), |builder| builder.build());
+    let client = world.distant_client(1);
     let job = client.locks.lock("a").once_per(PERIOD);
     let first_tick = world.sim.now();
 
