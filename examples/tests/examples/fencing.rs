@@ -34,11 +34,16 @@ async fn postgres<const N: usize>() -> (PostgresServer, [Client; N]) {
     for _ in 0..N {
         clients.push(fencing::connect_postgres(&server.connection_string()).await.unwrap());
     }
-    let data = "INSERT INTO account (id, balance) VALUES (7, 100); CREATE TABLE job (number integer)";
-    for sql in [postgres_row::SCHEMA, postgres_leader::SCHEMA, postgres_readers::SCHEMA, data] {
-        clients[0].batch_execute(sql).await.unwrap();
-    }
+    reset_tables(&clients[0]).await;
     (server, clients.try_into().unwrap())
+}
+
+async fn reset_tables(db: &Client) {
+    let empty = "DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC";
+    let data = "INSERT INTO account (id, balance) VALUES (7, 100); CREATE TABLE job (number integer)";
+    for sql in [empty, postgres_row::SCHEMA, postgres_leader::SCHEMA, postgres_readers::SCHEMA, data] {
+        db.batch_execute(sql).await.unwrap();
+    }
 }
 
 async fn number(db: &Client, sql: &str) -> i64 {
@@ -81,34 +86,37 @@ async fn late_write(
 const REFUSED: ([bool; 2], i64) = ([false, true], 110);
 const LOST_UPDATE: ([bool; 2], i64) = ([true, true], 110);
 
+/// PostgreSQL starts slowly, so these checks share one server.
 #[tokio::test]
-async fn postgres_row_refuses_a_late_write() {
-    let (_server, [db]) = postgres().await;
-    let read = async |token| postgres_row::read(&db, 7, token).await;
-    let write = async |token, balance| postgres_row::write(&db, 7, token, balance).await;
+async fn postgres_recipes_keep_former_holders_out() {
+    let (_server, mut clients) = postgres().await;
+
+    row_refuses_a_late_write(&clients).await;
+    row_read_waits_for_a_write_in_progress(&clients).await;
+    readers_never_see_a_price_change(&clients).await;
+    leader_sees_every_row_of_its_predecessor(&mut clients).await;
+}
+
+async fn row_refuses_a_late_write([db, ..]: &[Client; 3]) {
+    let read = async |token| postgres_row::read(db, 7, token).await;
+    let write = async |token, balance| postgres_row::write(db, 7, token, balance).await;
     assert_eq!(late_write(read, write).await, REFUSED);
+
+    reset_tables(db).await;
+    let unfenced_read = async |_| Ok(number(db, "SELECT balance FROM account").await);
+    assert_eq!(late_write(unfenced_read, write).await, LOST_UPDATE);
 }
 
-#[tokio::test]
-#[ignore = "second tier: needs much CPU time"]
-async fn postgres_row_loses_an_update_with_unfenced_reads() {
-    let (_server, [db]) = postgres().await;
-    let read = async |_| Ok(number(&db, "SELECT balance FROM account").await);
-    let write = async |token, balance| postgres_row::write(&db, 7, token, balance).await;
-    assert_eq!(late_write(read, write).await, LOST_UPDATE);
-}
-
-#[tokio::test]
-async fn postgres_row_read_waits_for_a_write_in_progress() {
-    let (_server, [old_db, new_db, observer]) = postgres().await;
+async fn row_read_waits_for_a_write_in_progress([old_db, new_db, observer]: &[Client; 3]) {
+    reset_tables(observer).await;
     let [old, new] = tokens().await;
     old_db.batch_execute("BEGIN").await.unwrap();
-    postgres_row::write(&old_db, 7, old, 110).await.unwrap();
+    postgres_row::write(old_db, 7, old, 110).await.unwrap();
     let commit = async {
-        until_blocked(&observer).await;
+        until_blocked(observer).await;
         old_db.batch_execute("COMMIT").await.unwrap();
     };
-    let (balance, ()) = tokio::join!(postgres_row::read(&new_db, 7, new), commit);
+    let (balance, ()) = tokio::join!(postgres_row::read(new_db, 7, new), commit);
     assert_eq!(balance.unwrap(), 110);
 }
 
@@ -123,12 +131,11 @@ async fn tokens_with_readers() -> [FencingToken; 4] {
     [old, first, second, fencing::token(&lock.acquire().await.unwrap()).unwrap()]
 }
 
-#[tokio::test]
-async fn postgres_readers_never_see_a_price_change() {
-    let (_server, [db]) = postgres().await;
+async fn readers_never_see_a_price_change([db, ..]: &[Client; 3]) {
+    reset_tables(db).await;
     let [old, first, second, new] = tokens_with_readers().await;
-    let read = async |token| postgres_readers::read(&db, 7, token).await;
-    let write = async |token, price| postgres_readers::write(&db, 7, token, price).await;
+    let read = async |token| postgres_readers::read(db, 7, token).await;
+    let write = async |token, price| postgres_readers::write(db, 7, token, price).await;
     write(old, read(old).await.unwrap() + 100).await.unwrap();
     for token in [second, first, old] {
         assert_eq!(read(token).await.unwrap(), 100);
@@ -138,8 +145,8 @@ async fn postgres_readers_never_see_a_price_change() {
     assert!(!is_accepted(read(second).await), "a late read");
 
     // With one stored token, readers refuse each other.
-    postgres_row::read(&db, 7, second).await.unwrap();
-    assert!(!is_accepted(postgres_row::read(&db, 7, first).await));
+    postgres_row::read(db, 7, second).await.unwrap();
+    assert!(!is_accepted(postgres_row::read(db, 7, first).await));
 }
 
 const COUNT_JOBS: &str = "SELECT count(*) FROM job";
@@ -153,20 +160,19 @@ async fn jobs_seen(db: &mut Client, epoch: FencingToken) -> Result<i64, StoreErr
     Ok(jobs)
 }
 
-#[tokio::test]
-async fn postgres_leader_sees_every_row_of_its_predecessor() {
-    let (_server, [mut old_db, mut new_db, observer]) = postgres().await;
+async fn leader_sees_every_row_of_its_predecessor([old_db, new_db, observer]: &mut [Client; 3]) {
+    reset_tables(observer).await;
     let [old, new] = tokens().await;
-    jobs_seen(&mut old_db, old).await.unwrap();
-    let late = postgres_leader::begin(&mut old_db, "scheduler", old, TIMEOUT).await.unwrap();
+    jobs_seen(old_db, old).await.unwrap();
+    let late = postgres_leader::begin(old_db, "scheduler", old, TIMEOUT).await.unwrap();
     late.batch_execute(INSERT_JOB).await.unwrap();
     let commit = async {
-        until_blocked(&observer).await;
+        until_blocked(observer).await;
         late.commit().await.unwrap();
     };
-    let (seen, ()) = tokio::join!(jobs_seen(&mut new_db, new), commit);
+    let (seen, ()) = tokio::join!(jobs_seen(new_db, new), commit);
     assert_eq!(seen.unwrap(), 1);
-    assert!(!is_accepted(jobs_seen(&mut old_db, old).await));
+    assert!(!is_accepted(jobs_seen(old_db, old).await));
 }
 
 #[tokio::test]
@@ -247,18 +253,14 @@ async fn redis() -> (RedisServer, Accounts) {
 
 #[tokio::test]
 async fn redis_refuses_a_late_write() {
-    let (_server, accounts) = redis().await;
+    let (server, accounts) = redis().await;
     let read = async |token| accounts.read("a", token).await;
     let write = async |token, value| accounts.write(&[("a", token, value)]).await;
     assert_eq!(late_write(read, write).await, REFUSED);
-}
 
-#[tokio::test]
-async fn redis_loses_an_update_with_unfenced_reads() {
-    let (_server, accounts) = redis().await;
-    let read = async |_| accounts.peek("a").await;
-    let write = async |token, value| accounts.write(&[("a", token, value)]).await;
-    assert_eq!(late_write(read, write).await, LOST_UPDATE);
+    server.command(&["HSET", "a", "value", "100"]).unwrap();
+    let unfenced_read = async |_| accounts.peek("a").await;
+    assert_eq!(late_write(unfenced_read, write).await, LOST_UPDATE);
 }
 
 #[tokio::test]

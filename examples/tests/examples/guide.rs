@@ -15,8 +15,8 @@ mod on_redis;
 mod paused_time;
 mod readme;
 mod replica;
-mod results;
 mod round_trips;
+mod semaphore;
 mod shards;
 mod spawned_work;
 mod stampede;
@@ -36,7 +36,7 @@ const SOURCES: &str = concat!(
     include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
-    include_str!("guide/results.rs"),
+    include_str!("guide/semaphore.rs"),
     include_str!("guide/spawned_work.rs"),
     include_str!("guide/stampede.rs"),
     include_str!("guide/steps.rs"),

@@ -8,12 +8,20 @@ mod nodes;
 mod run_all;
 mod service;
 
-use redlock::{Locks, LocksBuilder};
-use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
+use redlock::LocksBuilder;
+use redlock::testing::servers::RedisFleet;
+use redlock_testkit::support::patient;
 
 redlock_testkit::prepare_environment!();
 
 /// A client with generous timeouts.
 fn client(urls: &[String]) -> LocksBuilder {
-    Locks::builder().nodes(urls).node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
+    patient().nodes(urls)
+}
+
+/// Three servers that grant locks.
+fn fleet() -> RedisFleet {
+    let servers = RedisFleet::start(3).unwrap();
+    drop(client(&servers.urls()).init_blocking().unwrap());
+    servers
 }

@@ -1,12 +1,14 @@
 //! Runs every example and checks its output.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer, redis_is_installed};
-use redlock_testkit::child::{Finished, Process};
+use redlock_testkit::child::{Finished, Process, finish};
+use redlock_testkit::exclusion::{self, Hold};
 use rustix::process::Signal;
 
-use crate::client;
+use crate::{client, fleet};
 
 /// Runs an example successfully on servers that it starts itself.
 fn run(program: &str) -> Finished {
@@ -28,10 +30,6 @@ fn succeed(command: &mut Command) -> Finished {
     finish(command).exits(0)
 }
 
-fn finish(command: &mut Command) -> Finished {
-    Process::start(command).finish()
-}
-
 trait Lines {
     /// Fails unless stdout has lines that contain these texts, in this order.
     fn prints_in_order(&self, lines: &[&str]);
@@ -42,11 +40,7 @@ impl Lines for Finished {
     fn prints_in_order(&self, lines: &[&str]) {
         let mut rest = self.stdout.lines();
         for line in lines {
-            assert!(
-                rest.any(|printed| printed.contains(line)),
-                "no {line:?}, in this order, in:\n{}",
-                self.stdout
-            );
+            assert!(rest.any(|printed| printed.contains(line)), "no {line:?} in this order: {self}");
         }
     }
 }
@@ -64,8 +58,7 @@ fn first_lock_runs_its_work_and_releases() {
 
 #[test]
 fn first_leader_finishes_its_step_and_hands_over() {
-    let servers = RedisFleet::start(3).unwrap();
-    drop(client(&servers.urls()).init_blocking().unwrap());
+    let servers = fleet();
     let start = || Process::start(on_nodes(env!("CARGO_BIN_EXE_first_leader"), &servers.urls().join(",")));
     let leader = start();
     leader.wait_for_stdout("starting a job");
@@ -336,11 +329,9 @@ fn mixed_quorum_survives_a_node_crash() {
 #[test]
 #[ignore = "second tier: needs real time, for the default timeouts"]
 fn nodes_can_be_given() {
-    let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
+    let fleet = fleet();
     let addresses: Vec<String> = fleet.iter().map(RedisServer::address).collect();
     let nodes = addresses.join(",");
-    // Nobody holds a lock on new servers.
-    drop(client(&fleet.urls()).init_blocking().unwrap());
 
     succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &nodes)).prints_in_order(&[
         "nodes: 3 of REDLOCK_NODES",
@@ -368,20 +359,23 @@ fn nodes_can_be_given() {
 /// Fails unless the output has this many holds, one after the other, with rising tokens.
 #[track_caller]
 fn assert_turns(ran: &Finished, count: usize) {
-    let lines = ran.stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let (mut holder, mut tokens) = (None, Vec::new());
-    for words in lines {
-        match words[..] {
+    // Each hold lasts from the number of one line to that of another.
+    let mut open = BTreeMap::new();
+    let mut holds = Vec::new();
+    for (number, line) in (0..).zip(ran.stdout.lines()) {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
             [name, "holds", .., validity, "s,", "fencing", "token", token] => {
-                assert_eq!(holder.replace(name), None, "{ran}");
                 assert!(validity.parse::<f64>().unwrap() > 0.0, "{ran}");
-                tokens.push(token.parse::<u64>().unwrap());
+                open.insert(name, (number, token.parse().unwrap()));
             }
-            [name, "releases", "it"] => assert_eq!(holder.take(), Some(name), "{ran}"),
+            [name, "releases", "it"] => {
+                let (start, token) = open.remove(name).unwrap();
+                holds.push(Hold { name: String::new(), time: start..number, token: Some(token) });
+            }
             _ => {}
         }
     }
-    assert!(tokens.len() == count && tokens.is_sorted_by(|a, b| a < b), "{ran}");
+    assert_eq!((holds.len(), exclusion::check(&holds)), (count, Ok(())), "{ran}");
 }
 
 #[test]
@@ -405,8 +399,7 @@ fn quick_start_has_directories_for_each_user() {
 
 #[test]
 fn quick_start_runs_on_a_quorum() {
-    let fleet = RedisFleet::start(3).unwrap();
-    drop(client(&fleet.urls()).init_blocking().unwrap());
+    let fleet = fleet();
     let [first, second, third] = [0, 1, 2].map(|node| fleet.server(node).address());
     let nodes = format!("{first},redis://{second},valkey://{third}");
     let ran = succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &nodes));
@@ -417,7 +410,7 @@ fn quick_start_runs_on_a_quorum() {
 #[test]
 fn quick_start_on_a_new_server_advises_init() {
     let server = RedisServer::start().unwrap();
-    let ran = finish(&mut on_nodes(env!("CARGO_BIN_EXE_quick_start"), &server.address()));
+    let ran = finish(on_nodes(env!("CARGO_BIN_EXE_quick_start"), &server.address()));
     ran.exits(1).reports("redlock init");
 }
 
@@ -425,6 +418,6 @@ fn quick_start_on_a_new_server_advises_init() {
 fn unreachable_nodes_are_named() {
     let server = RedisServer::start().unwrap();
     server.kill();
-    let ran = finish(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &server.address()));
+    let ran = finish(on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &server.address()));
     ran.exits(1).reports("no quorum").reports(&server.address());
 }

@@ -25,10 +25,7 @@ struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let nodes = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
-        // Nobody holds a lock on new servers.
-        drop(client(&nodes.urls()).init_blocking().unwrap());
-        Self { nodes, accounts: RedisServer::start().unwrap(), mail_server: None }
+        Self { nodes: crate::fleet(), accounts: RedisServer::start().unwrap(), mail_server: None }
     }
 
     fn start_instance(&self) -> Instance {
@@ -225,10 +222,9 @@ fn late_write_creates_no_money() {
         first.process.signal(Signal::STOP);
 
         // The lock expires while its holder is stopped.
-        stage
-            .nodes
-            .iter()
-            .for_each(|node| drop(node.command(&["PEXPIRE", "redlock:account:1", "0"]).unwrap()));
+        for node in &stage.nodes {
+            node.command(&["PEXPIRE", "redlock:account:1", "0"]).unwrap();
+        }
         let next = scope.spawn(|| transfer_when_free(&second, 3));
         next_write.recv_timeout(LIMIT).unwrap();
 

@@ -1,16 +1,14 @@
 //! Runs each recipe for blocking work while its holder is cut off, and another client waits.
 
-use std::fs;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::future::try_join_all;
-use redlock::Locks;
 use redlock::testing::servers::RedisFleet;
 use redlock_testkit::network::{Direction, Network};
-use redlock_testkit::support::{self, CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, SHORT_TTL};
+use redlock_testkit::support::{self, LIMIT, SHORT_TTL};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -21,16 +19,6 @@ const LONGEST_STEP: Duration = Duration::from_secs(1);
 /// The actual steps are short, so that one begins as late as its recipe allows.
 const ACTUAL_STEP: Duration = Duration::from_millis(20);
 
-async fn connect(url: &str) -> Result<Locks> {
-    let file = tempfile::NamedTempFile::new()?;
-    let config = format!(
-        "[lock.redlock]\nnodes = ['{url}']\nrestartGuard = false\nexpiration = '{SHORT_TTL:?}'\n\
-         nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'"
-    );
-    fs::write(&file, config)?;
-    Ok(Locks::from_toml(file.path()).await?)
-}
-
 /// Cuts the holder off during its first step. Returns the time from the start of its last step to
 /// the next holder.
 async fn time_for_last_step(recipe: Recipe) -> Result<Duration> {
@@ -38,7 +26,8 @@ async fn time_for_last_step(recipe: Recipe) -> Result<Duration> {
     let server = servers.server(0);
     let network = Network::start(&[server.address()], 1)?;
     let link = network.proxy(0, 0);
-    let locks = connect(&server.url().replace(&server.address(), &link.reached_at())).await?;
+    let url = server.url().replace(&server.address(), &link.reached_at());
+    let locks = crate::client(&[url]).restart_guard(false).ttl(SHORT_TTL).build().await?;
     let other = support::builder(&servers).build().await?;
 
     let (sender, mut steps) = mpsc::unbounded_channel();

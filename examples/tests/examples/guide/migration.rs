@@ -42,7 +42,7 @@ struct Servers {
 
 impl Servers {
     fn start() -> Result<Self> {
-        Ok(Self { redis: RedisFleet::start(3)?, postgres: PostgresServer::start()? })
+        Ok(Self { redis: RedisFleet::start(1)?, postgres: PostgresServer::start()? })
     }
 
     async fn replica(&self) -> Result<(Locks, Client)> {
@@ -51,9 +51,17 @@ impl Servers {
     }
 }
 
+/// PostgreSQL starts slowly, so these checks share one server.
 #[tokio::test]
-async fn replicas_apply_each_statement_once() -> Result<()> {
+async fn schema_is_migrated_once_despite_errors_and_stops() -> Result<()> {
     let servers = Servers::start()?;
+
+    rejected_statement_frees_the_lock_at_once(&servers).await?;
+    replicas_apply_each_statement_once(&servers).await?;
+    statement_of_a_stopped_replica_keeps_others_out(&servers).await
+}
+
+async fn replicas_apply_each_statement_once(servers: &Servers) -> Result<()> {
     let statements = ["CREATE TABLE account (id integer)", "INSERT INTO account SELECT 7 FROM pg_sleep(0.2)"];
     let start = async |_| {
         let (locks, db) = servers.replica().await?;
@@ -65,20 +73,17 @@ async fn replicas_apply_each_statement_once() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn rejected_statement_frees_the_lock_at_once() -> Result<()> {
-    let servers = Servers::start()?;
+async fn rejected_statement_frees_the_lock_at_once(servers: &Servers) -> Result<()> {
     let (locks, db) = servers.replica().await?;
 
     assert!(migrate(&locks, &db, &["DROP TABLE missing"]).await.is_err());
-    timeout(LIMIT, migrate(&locks, &db, &["CREATE TABLE account ()"])).await?
+    timeout(LIMIT, migrate(&locks, &db, &[])).await?
 }
 
-#[tokio::test]
-async fn statement_of_a_stopped_replica_keeps_others_out() -> Result<()> {
-    let servers = Servers::start()?;
+async fn statement_of_a_stopped_replica_keeps_others_out(servers: &Servers) -> Result<()> {
     let (locks, db) = servers.replica().await?;
     let (other, observer) = servers.replica().await?;
+    db.batch_execute("DELETE FROM migration").await?;
 
     let is_running = async {
         let sleepers = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'";

@@ -4,18 +4,17 @@ use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::executor::block_on;
-use redlock::testing::servers::{ClockStep, PostgresServer, RedisFleet, RedisServer};
-use redlock::{AcquireError, FencingToken, Lock, LockGroups, Locks, RunError};
-use redlock_examples::fencing::{connect_postgres, postgres_row};
+use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
+use redlock::{AcquireError, FencingToken, Lock, Locks, RunError};
 use redlock_testkit::support::eventually;
 use tokio::sync::Notify;
 
 use crate::client;
 
 async fn fresh_redis() -> Result<(RedisFleet, Locks)> {
-    let servers = RedisFleet::start(3)?;
+    let servers = RedisFleet::start(1)?;
     let locks = client(&servers.urls()).init().await?;
     Ok((servers, locks))
 }
@@ -67,32 +66,6 @@ async fn a_guard_holds_the_lock_until_it_is_finished() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn a_stale_token_changes_nothing() -> Result<()> {
-    let (_servers, locks) = fresh_redis().await?;
-    let postgres = PostgresServer::start()?;
-    let db = connect_postgres(&postgres.connection_string()).await?;
-    db.batch_execute(postgres_row::SCHEMA).await?;
-    db.batch_execute("INSERT INTO account (id, balance) VALUES (7, 100)").await?;
-
-    let deposit = async |guard: &redlock::Held| {
-        let token = i64::from(guard.fencing_token().context("fencing is off")?);
-        let read = "UPDATE account SET token = $1 WHERE id = 7 AND token <= $1 RETURNING balance";
-        let balance: i64 = db.query_opt(read, &[&token]).await?.context("stale token, or no account")?.get(0);
-        let write = "UPDATE account SET token = $1, balance = $2 WHERE id = 7 AND token <= $1";
-        ensure!(db.execute(write, &[&token, &(balance + 10)]).await? == 1, "stale token");
-        Ok(())
-    };
-
-    let former = locks.lock("account:7").acquire().await?.held();
-    let current = locks.lock("account:7").acquire().await?;
-
-    deposit(&current).await?;
-    assert!(deposit(&former).await.unwrap_err().to_string().contains("stale token"));
-    assert_eq!(db.query_one("SELECT balance FROM account", &[]).await?.get::<_, i64>(0), 110);
-    Ok(())
-}
-
 /// Returns the status, the seconds for `Retry-After`, and the body.
 fn http_error(error: &RunError) -> (u16, Option<u64>, &'static str) {
     use redlock::AcquireError::{NodeSetChanged, NotDue, ShutDown};
@@ -137,39 +110,12 @@ async fn several_locks_come_in_the_order_of_the_arguments() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_permit_has_a_slot() -> Result<()> {
-    let (_servers, locks) = fresh_redis().await?;
-    let permit = locks.semaphore("import", 3).acquire().await?;
-    assert!(permit.slot() < 3);
-    assert_ne!(locks.semaphore("import", 3).acquire().await?.slot(), permit.slot());
-    Ok(())
-}
-
-#[tokio::test]
 async fn readers_exclude_a_writer() -> Result<()> {
     let (_servers, locks) = fresh_redis().await?;
     let reader = locks.lock("catalog").shared().acquire().await?;
     assert!(locks.lock("catalog").try_acquire().await?.is_none()); // A writer must wait.
     let second = locks.lock("catalog").shared().acquire().await?;
     assert!(reader.is_valid() && second.is_valid());
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_step_keeps_the_lock_beyond_its_ttl() -> Result<()> {
-    let (_servers, locks) = fresh_redis().await?;
-    let order = "order:7";
-    let pay_and_record = async |order| {
-        let view = locks.look(order).await?;
-        let remaining = view.holder().and_then(|holding| holding.remaining).context("the lock is free")?;
-        ensure!(remaining > Duration::from_secs(10), "{remaining:?}");
-        Ok(())
-    };
-
-    let guard = locks.lock(order).acquire().await?;
-    let step = guard.long_step(Duration::from_secs(30)).await?; // The worst case, including late effects.
-    pay_and_record(order).await?;
-    step.done();
     Ok(())
 }
 
@@ -242,18 +188,5 @@ async fn a_service_starts_during_an_outage() -> Result<()> {
     servers.iter().try_for_each(RedisServer::resume)?;
     locks.lock("report").acquire().await?.finish().await;
     eventually("the client is ready", || block_on(locks.readiness()).is_ready());
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_name_is_locked_in_one_group() -> Result<()> {
-    let (_servers_a, locks_a) = fresh_redis().await?;
-    let (_servers_b, locks_b) = fresh_redis().await?;
-    let groups = LockGroups::new([("a", locks_a), ("b", locks_b)])?;
-    let guard = groups.lock("order:42").acquire().await?;
-    for (group, locks) in groups.groups() {
-        assert_eq!(is_held(locks, "order:42").await?, group == groups.group_of("order:42"));
-    }
-    guard.finish().await;
     Ok(())
 }

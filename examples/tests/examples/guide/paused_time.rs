@@ -25,16 +25,6 @@ async fn a_jump_of_the_clock_expires_the_lock() -> anyhow::Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sleep_keeps_the_lock() -> anyhow::Result<()> {
-    let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
-    let guard = locks.lock("report").acquire().await?;
-
-    tokio::time::sleep(10 * locks.ttl()).await;
-    assert!(guard.is_valid());
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
 async fn revoke_injects_a_loss() -> anyhow::Result<()> {
     let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
 

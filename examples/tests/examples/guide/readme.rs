@@ -6,12 +6,6 @@ use std::process::Command;
 use redlock::testing::servers::RedisFleet;
 use redlock_testkit::child::Process;
 
-fn servers() -> RedisFleet {
-    let servers = RedisFleet::start(3).unwrap();
-    drop(crate::client(&servers.urls()).init_blocking().unwrap());
-    servers
-}
-
 fn issue_invoice(servers: &RedisFleet, folder: &Path) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_invoice"));
     Process::start(command.env("REDLOCK_NODES", servers.urls().join(",")).current_dir(folder))
@@ -19,7 +13,7 @@ fn issue_invoice(servers: &RedisFleet, folder: &Path) -> Process {
 
 #[test]
 fn concurrent_copies_issue_consecutive_numbers() {
-    let servers = servers();
+    let servers = crate::fleet();
     let folder = tempfile::tempdir().unwrap();
 
     let copies = [(); 3].map(|()| issue_invoice(&servers, folder.path()));
@@ -31,7 +25,7 @@ fn concurrent_copies_issue_consecutive_numbers() {
 
 #[test]
 fn program_needs_a_majority() {
-    let servers = servers();
+    let servers = crate::fleet();
     let folder = tempfile::tempdir().unwrap();
 
     servers.server(0).kill();

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use anyhow::Result;
-use futures::executor::block_on;
 use redlock::Locks;
 use redlock::backend::memory::MemoryNode;
 use redlock::testing::faulty::{Fault, FaultyNode};
@@ -24,7 +23,6 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::replica::{self, Timeouts};
-use crate::client;
 
 const SHARDS: usize = 48;
 /// The time that one item takes.
@@ -120,8 +118,7 @@ struct Service {
 impl Service {
     /// Returns when these replicas serve their shares.
     fn start(names: &[&'static str], timeouts: Timeouts) -> Result<Self> {
-        let servers = RedisFleet::start(3)?;
-        block_on(client(&servers.urls()).init())?;
+        let servers = crate::fleet();
         let folder = tempfile::tempdir()?;
         let journals = Journals::create(folder.path())?;
 
