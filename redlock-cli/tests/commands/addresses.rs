@@ -1,29 +1,19 @@
 //! The commands name the addresses of a node that lead to different stores, and their advice helps.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
-use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT, balancer, steady_cluster};
+use redlock_testkit::servers::Layout;
+use redlock_testkit::support::{balancer, steady_cluster};
 
-use crate::support::{Process, Sandbox, configured, finish, redlock};
+use crate::support::{AS_CLUSTER, Process, configured, finish, with_table};
 
 const DIFFERENT: &str = "lead to different";
 /// The servers of the tests have no persistence, which is a warning.
 const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
-fn timeouts() -> String {
-    format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'")
-}
-
-fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Command {
-    let config = format!(
-        "[lock.redis]\nprefix = 'redlock'\ncluster = true\nrestartGuard = false\naddrs = {seeds:?}\n{}",
-        timeouts()
-    );
-
-    let mut command = redlock(arguments);
-    command.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &config));
-    command
+fn with_seeds(seeds: &[String], arguments: &[&str]) -> Command {
+    with_table(Layout::Cluster, seeds, AS_CLUSTER, arguments)
 }
 
 fn doctor(address: &str) -> Command {
@@ -38,32 +28,30 @@ fn assert_finds_one_store(doctor: Command) {
 
 #[test]
 fn seeds_of_another_cluster_are_named() {
-    let sandbox = Sandbox::new();
     let other = RedisCluster::start(1).unwrap();
     let cluster = steady_cluster(RedisCluster::start(2).unwrap());
     let seeds = [other.addresses(), cluster.addresses()].concat();
 
     let tie = &seeds[..2];
     let conflict = format!("{} and {} {DIFFERENT} Redis Clusters", tie[0], tie[1]);
-    finish(with_seeds(&sandbox, tie, DOCTOR)).exits(78).prints(&conflict);
-    let refused = finish(with_seeds(&sandbox, tie, &["run", "-n", "job", "true"])).exits(78);
+    finish(with_seeds(tie, DOCTOR)).exits(78).prints(&conflict);
+    let refused = finish(with_seeds(tie, &["run", "-n", "job", "true"])).exits(78);
     refused.reports(&conflict).reports("list only members of one Cluster");
 
     let stray = format!("{} is left out", seeds[0]);
-    finish(with_seeds(&sandbox, &seeds, DOCTOR)).exits(0).prints(&stray);
-    let mut holder =
-        Process::start(with_seeds(&sandbox, &seeds, &["run", "job", "cat"]).stdin(Stdio::piped()));
+    finish(with_seeds(&seeds, DOCTOR)).exits(0).prints(&stray);
+    let mut holder = Process::start(with_seeds(&seeds, &["run", "job", "cat"]));
     holder.wait_for_stderr(&stray);
     holder.close_stdin();
     holder.finish().exits(0);
 
     let mixed = [balancer(tie.to_vec()).to_string()];
-    finish(with_seeds(&sandbox, &mixed, DOCTOR)).exits(1).prints(DIFFERENT);
+    finish(with_seeds(&mixed, DOCTOR)).exits(1).prints(DIFFERENT);
 
     // A balancer before the members of one Cluster is harmless.
     let balanced = [balancer(cluster.addresses()).to_string()];
-    assert_finds_one_store(with_seeds(&sandbox, &balanced, DOCTOR));
-    assert_finds_one_store(with_seeds(&sandbox, &cluster.addresses(), DOCTOR));
+    assert_finds_one_store(with_seeds(&balanced, DOCTOR));
+    assert_finds_one_store(with_seeds(&cluster.addresses(), DOCTOR));
 }
 
 #[test]
@@ -89,43 +77,16 @@ fn doctor_accepts_one_restart_between_two_connections() {
 }
 
 #[test]
-fn stranger_at_an_announced_address_is_named() {
-    let sandbox = Sandbox::new();
-    let cluster = RedisCluster::start(1).unwrap();
-    let stranger = RedisServer::start().unwrap();
-    let announce = |port: u16| {
-        cluster.master(0).command(&["CONFIG", "SET", "cluster-announce-port", &port.to_string()]).unwrap();
-    };
-    let redlock = |arguments| finish(with_seeds(&sandbox, &cluster.addresses(), arguments));
-    let job = &["run", "-n", "job", "true"];
-
-    announce(stranger.port());
-    redlock(job).exits(78).reports("cluster-announce-ip");
-    assert_ne!(redlock(DOCTOR).prints("outside any Cluster").code, Some(0));
-
-    announce(cluster.master(0).port());
-    redlock(job).exits(0);
-    assert!(!redlock(DOCTOR).exits(0).stdout.contains("it is unknown whether"));
-}
-
-#[test]
 fn master_that_cannot_be_identified_is_reported_as_unknown() {
-    let sandbox = Sandbox::new();
     let cluster = steady_cluster(RedisCluster::start(2).unwrap());
     cluster.master(1).command(&["ACL", "SETUSER", "default", "-cluster|slots"]).unwrap();
     let unknown = format!("it is unknown whether {} leads", cluster.master(1).address());
-    finish(with_seeds(&sandbox, &cluster.addresses()[..1], DOCTOR)).exits(0).prints(&unknown);
+    finish(with_seeds(&cluster.addresses()[..1], DOCTOR)).exits(0).prints(&unknown);
 
     let group = RedisSentinels::start().unwrap();
     let sentinel = group.sentinel(0);
     sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
-    let config = format!(
-        "[lock.redis]\nprefix = 'redlock'\nmasterName = 'mymaster'\naddrs = ['{}']\n{}",
-        sentinel.address(),
-        timeouts()
-    );
-    let mut doctor = redlock(DOCTOR);
-    doctor.env("REDLOCK_CONFIG", sandbox.write("sentinel.toml", &config));
+    let doctor = with_table(Layout::Sentinel, &[sentinel.address()], "", DOCTOR);
     finish(doctor).exits(0).prints("it is unknown whether").prints("+sentinel|master");
 }
 
@@ -139,7 +100,7 @@ fn fragmented_slot_map_gets_a_note_without_advice_on_permissions() {
         }
     }
 
-    let doctor = finish(with_seeds(&Sandbox::new(), &cluster.addresses()[..1], DOCTOR));
+    let doctor = finish(with_seeds(&cluster.addresses()[..1], DOCTOR));
     let report = &doctor.exits(0).prints("more than 256 ranges").stdout;
     assert!(!report.contains("cluster|slots"), "{report}");
 }

@@ -19,7 +19,7 @@ use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 use redlock::{CampaignError, RunError};
 use redlock_testkit::clock_shim;
 
-use crate::support::{Finished, Process, at, client, eventually, finish, fleet, on, quick};
+use crate::support::{Finished, Process, at, client, eventually, finish, fleet, has_key, on, quick};
 
 const INIT: &str = "redlock init";
 
@@ -47,21 +47,13 @@ fn delete_markers(fleet: &RedisFleet) {
 }
 
 #[test]
-fn new_nodes_get_the_advice_and_it_works() {
-    let fleet = RedisFleet::start(3).unwrap();
-    finish(on(&fleet, &["status"])).prints(INIT);
-    finish(on(&fleet, &["doctor"])).prints("run `redlock wait`");
-    finish(on(&fleet, &["run", "-n", "a", "true"])).exits(69).reports(INIT);
-    finish(on(&fleet, &["init", "--yes"])).exits(0);
-    finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);
-}
-
-#[test]
-fn second_try_gets_the_advice_too() {
+fn new_nodes_get_the_advice_at_each_try_and_it_works() {
     let redis = RedisFleet::start(3).unwrap();
     let memcached = MemcachedServer::start().unwrap();
 
     for urls in [redis.urls(), vec![memcached.url()]] {
+        finish(at(&urls, &["status"])).prints(INIT);
+        finish(at(&urls, &["doctor"])).prints("run `redlock wait`");
         for _ in 0..2 {
             finish(at(&urls, &["run", "-n", "a", "true"])).exits(69).reports(INIT);
         }
@@ -71,16 +63,6 @@ fn second_try_gets_the_advice_too() {
         finish(at(&urls, &["init", "--yes"])).exits(0);
         finish(at(&urls, &["run", "-w", "20", "a", "true"])).exits(0);
     }
-}
-
-#[test]
-fn second_try_beside_a_held_lock_gets_no_advice() {
-    let fleet = fleet(3);
-    finish(on(&fleet, &["run", "-w", "20", "--at-least", "30s", "nightly", "true"])).exits(0);
-    delete_markers(&fleet);
-
-    finish(on(&fleet, &["run", "-n", "nightly", "true"])).exits(69);
-    assert_no_command_advises_init(&fleet);
 }
 
 #[test]
@@ -94,6 +76,7 @@ fn unwrapped_error_prints_the_advice() {
     for error in errors {
         let text = format!("{error:?}");
         assert!(text.contains("redlock wait") && text.contains(INIT), "{text}");
+        assert!(text.contains("`.init()` instead of `.build()`"), "{text}");
         assert!(text.len() < 600, "{text}");
     }
 }
@@ -120,38 +103,24 @@ fn restart_under_a_running_client_gets_no_advice() {
     eventually("every node is in quarantine", || {
         let error = locks.lock("a").try_acquire().unwrap_err().to_string();
         assert!(!error.contains(INIT), "{error}");
-        let has_marker = |server: &RedisServer| {
-            server.command(&["EXISTS", "#redlock:marker"]).unwrap().integer() == Some(1)
-        };
-        error.contains("the wait is necessary") && fleet.iter().all(has_marker)
+        error.contains("the wait is necessary")
+            && fleet.iter().all(|server| has_key(server, "#redlock:marker"))
     });
     assert_no_command_advises_init(&fleet);
     finish(on(&fleet, &["init", "--yes"])).exits(0).reports("may have forgotten locks that are still held");
 }
 
 #[test]
-fn held_lock_shows_earlier_use() {
-    let fleet = fleet(3);
-    finish(on(&fleet, &["run", "-w", "20", "--at-least", "30s", "nightly", "true"])).exits(0);
-    delete_markers(&fleet);
-    assert_no_command_advises_init(&fleet);
-}
+fn held_lock_or_period_shows_earlier_use() {
+    for option in ["--at-least=30s", "--once-per=1h"] {
+        let fleet = fleet(3);
+        finish(on(&fleet, &["run", "-w", "20", option, "nightly", "true"])).exits(0);
+        delete_markers(&fleet);
 
-#[test]
-fn period_record_shows_earlier_use() {
-    let fleet = fleet(3);
-    finish(on(&fleet, &["run", "-w", "20", "--once-per", "1h", "nightly", "true"])).exits(0);
-    delete_markers(&fleet);
-    assert_no_command_advises_init(&fleet);
-}
-
-#[test]
-fn counter_shows_earlier_use() {
-    let fleet = fleet(3);
-    finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);
-    delete_markers(&fleet);
-    assert_no_init_advice(&finish(on(&fleet, &["status", "a"])).prints("the wait is necessary"));
-    assert_no_init_advice(&finish(on(&fleet, &["run", "-n", "a", "true"])).reports("the wait is necessary"));
+        // The first job writes new markers, so the second round finds another state.
+        assert_no_command_advises_init(&fleet);
+        assert_no_command_advises_init(&fleet);
+    }
 }
 
 #[test]
@@ -162,6 +131,15 @@ fn init_shows_holders_on_nodes_without_markers() {
     let ran = as_admin(&fleet, &["init"]).exits(64).prints("Held now:\n  nightly  ").prints(" pid ");
     let ran = ran.prints("Only locks with the configured prefix");
     ran.reports("the lock nightly is held").reports("lets a second client take them");
+}
+
+#[test]
+fn counter_shows_earlier_use() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);
+    delete_markers(&fleet);
+    assert_no_init_advice(&finish(on(&fleet, &["status", "a"])).prints("the wait is necessary"));
+    assert_no_init_advice(&finish(on(&fleet, &["run", "-n", "a", "true"])).reports("the wait is necessary"));
 }
 
 #[test]

@@ -14,12 +14,10 @@ use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{LIMIT, poll};
 
-use crate::support::{client, configured, finish};
+use crate::support::{client, configured, finish, info_number};
 
 on_every_redis!(
-    library_locks_and_releases_in_three_round_trips,
-    command_locks_and_releases_in_three_round_trips,
-    other_users_and_settings_take_three_round_trips,
+    lock_and_release_take_three_round_trips,
     only_the_first_client_pays_for_missing_scripts,
     restarted_node_counts_in_seven_round_trips,
     settings_are_read_between_two_process_ids,
@@ -103,9 +101,7 @@ impl Fixture {
     }
 
     fn received_bytes(&self) -> u64 {
-        let info = self.server.command(&["INFO", "stats"]).unwrap();
-        let mut lines = info.text().unwrap().lines();
-        lines.find_map(|line| line.strip_prefix("total_net_input_bytes:")).unwrap().parse().unwrap()
+        info_number(&self.server, "total_net_input_bytes")
     }
 
     /// A stall can split a pipeline, which only raises the count. So the best attempt counts.
@@ -129,19 +125,13 @@ fn cycle(locks: &Locks) {
     guard.release().unwrap();
 }
 
-fn library_locks_and_releases_in_three_round_trips(redis: RedisKind) {
+fn lock_and_release_take_three_round_trips(redis: RedisKind) {
     let fixture = Fixture::start(redis);
     fixture.assert_cheap(|| cycle(&fixture.builder().build_blocking().unwrap()));
-}
-
-fn command_locks_and_releases_in_three_round_trips(redis: RedisKind) {
-    let fixture = Fixture::start(redis);
     fixture.assert_cheap(|| {
         finish(configured(&fixture.urls, "trustAof = true", &["run", "job", "true"])).exits(0);
     });
-}
 
-fn other_users_and_settings_take_three_round_trips(redis: RedisKind) {
     // The documented user of a server that does not sync may not read its settings.
     for url in [RedisServer::url, RedisServer::admin_url] {
         let fixture = Fixture::start_as(redis.options().start().unwrap(), url, false);

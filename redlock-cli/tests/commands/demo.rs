@@ -24,7 +24,15 @@ fn verdict(ran: &Finished) -> &str {
 
 #[test]
 fn demo_survives_two_of_five_servers_killed() {
-    let ran = demo(&[])
+    // Like Redis 8, this server refuses a locale that is not installed.
+    let sandbox = Sandbox::new();
+    let install = r#"printf '#!/bin/sh\n[ -z "$LANG" ] && echo >>"$0.log" && exec "$REAL_SERVER" "$@"' >redis-server
+                     chmod +x redis-server"#;
+    finish(Command::new("sh").args(["-ec", install]).current_dir(sandbox.path(""))).exits(0);
+    let mut demo = redlock(["demo"]);
+    demo.env("PATH", path_with(sandbox.path("redis-server"))).env("REAL_SERVER", redis_program().unwrap());
+
+    let ran = finish(demo.env("LANG", "xx_XX.UTF-8"))
         .exits(0)
         .prints("counter  100, expected 100")
         .prints("holds    100, 0 of them overlapping")
@@ -33,29 +41,23 @@ fn demo_survives_two_of_five_servers_killed() {
         .prints("\nnode  address");
     assert!(verdict(&ran).starts_with("OK: "), "{ran}");
     assert!(!ran.stdout.contains(['\x1b', '\r']), "a pipe gets plain text: {ran}");
+    assert_eq!(fs::read_to_string(sandbox.path("redis-server.log")).unwrap().lines().count(), 5);
 }
 
 #[test]
 fn json_goes_to_stdout_and_progress_to_stderr() {
-    let ran =
-        demo(&["--json", "--contenders", "10", "--processes", "2"]).exits(0).reports("node 1 killed after ");
+    let ran = demo(&["--json", "--contenders=7", "--rounds=6", "--processes=3", "--nodes=3"]).exits(0);
+    assert_eq!(ran.stderr.matches(" killed after ").count(), 1, "{ran}");
+
     let result = ran.json();
     assert_eq!((&result["ok"], &result["overlaps"]), (&true.into(), &0.into()), "{result}");
-    assert_eq!((&result["counter"], &result["expected"]), (&10.into(), &10.into()), "{result}");
+    assert_eq!((&result["counter"], &result["expected"]), (&42.into(), &42.into()), "{result}");
     assert_eq!(result["nodes"][0]["state"], "killed", "{result}");
-    assert_eq!(result["nodes"][4]["state"], "up", "{result}");
+    assert_eq!(result["nodes"][2]["state"], "up", "{result}");
     // Each process needs the grants of a majority at least once. It hands the lock on to its own
     // contenders.
     let granted = result["nodes"].as_array().unwrap().iter().map(|node| node["granted"].as_u64().unwrap());
     assert!(granted.sum::<u64>() >= 6, "{result}");
-}
-
-#[test]
-fn every_round_of_every_contender_counts() {
-    let ran = demo(&["--contenders", "7", "--rounds", "6", "--processes", "3", "--nodes", "3"])
-        .exits(0)
-        .prints("counter  42, expected 42");
-    assert_eq!(ran.stdout.matches(" killed after ").count(), 1, "{ran}");
 }
 
 #[test]
@@ -133,21 +135,6 @@ fn dead_and_hung_workers_are_named() {
     let ran = ran.prints(&format!("worker 1 (pid {}): ended early (signal: 9", demo.workers[0]));
     ran.prints(&format!("worker 3 (pid {victim}): not finished after 10 s"));
     until_gone(&demo.workers);
-}
-
-#[test]
-fn demo_starts_its_servers_without_the_users_locale() {
-    // Like Redis 8, this server refuses a locale that is not installed.
-    let sandbox = Sandbox::new();
-    let install = r#"printf '#!/bin/sh\n[ -z "$LANG" ] && echo >>"$0.log" && exec "$REAL_SERVER" "$@"' >redis-server
-                     chmod +x redis-server"#;
-    finish(Command::new("sh").args(["-ec", install]).current_dir(sandbox.path(""))).exits(0);
-
-    let mut demo = redlock(["demo"]);
-    demo.env("PATH", path_with(sandbox.path("redis-server"))).env("REAL_SERVER", redis_program().unwrap());
-    finish(demo.env("LANG", "xx_XX.UTF-8")).exits(0).prints("counter  100, expected 100");
-
-    assert_eq!(fs::read_to_string(sandbox.path("redis-server.log")).unwrap().lines().count(), 5);
 }
 
 /// A running demo.

@@ -86,10 +86,8 @@ fn ctrl_c_restores_the_terminal() {
         "--wait",
         env!("CARGO_BIN_EXE_redlock"),
         "demo",
-        "--rounds",
-        "10000",
-        "--limit",
-        "300",
+        "--rounds=10000",
+        "--limit=300",
     ]);
     command.env("TERM", "xterm");
     command.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());

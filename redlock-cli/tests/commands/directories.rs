@@ -135,18 +135,27 @@ fn user_writes_relative_files_below_a_folder_that_was_made_as_root() {
     machine.root(&format!("cd private/work; {as_user} {elect}; test -s metrics.prom")).exits(0);
 }
 
+/// Runs a script as root of a mount namespace and these others. `/proc/self/fd/3` is the binary,
+/// which stays open because a mount may hide its path.
+fn unshared(options: &[&str], script: &str) -> Command {
+    // bash would replace itself with its last command, which would then be the first process.
+    let script = format!("exec 3<\"$0\"; {script}\nexit");
+
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--mount"]).args(options).current_dir("/");
+    command.args(["sh", "-ec", &script, env!("CARGO_BIN_EXE_redlock")]);
+    command
+}
+
+const PID_NAMESPACE: &[&str] = &["--pid", "--fork", "--mount-proc"];
+
 #[test]
 fn private_var_tmp_gets_a_warning_in_pid_namespace() {
-    // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user
-    // an ordinary one.
-    let script = r#"exec 3<"$0"; mount -t tmpfs -o mode=755 none /run/lock; mount -t tmpfs none /var/tmp
+    // The inner namespace makes the user an ordinary one.
+    let script = r#"mount -t tmpfs -o mode=755 none /run/lock; mount -t tmpfs none /var/tmp
         mkdir -p /var/tmp/unit/tmp; run='unshare --user --map-user=1000 /proc/self/fd/3 run --local a true'
-        $run 2>&1; unshare --mount sh -ec "mount --bind /var/tmp/unit/tmp /var/tmp; $run"
-        # bash would replace itself with its last command, which would then be the first process.
-        exit"#;
-    let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", script]);
-    let ran = finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/")).exits(0);
+        $run 2>&1; unshare --mount sh -ec "mount --bind /var/tmp/unit/tmp /var/tmp; $run""#;
+    let ran = finish(unshared(PID_NAMESPACE, script)).exits(0);
     assert_eq!(ran.reports("has a private /var/tmp").reports("--nodes file:///").stdout, "");
 }
 
@@ -155,18 +164,14 @@ fn private_var_tmp_gets_a_warning_in_pid_namespace() {
 fn with_run_lock(mode: &str, script: &str) -> Finished {
     let disk = Sandbox::new();
 
-    // The program stays open, because it may lie below /var/tmp.
     let script = format!(
-        r#"exec 3<"$0"; mount --bind "$DISK" /var/tmp
+        r#"mount --bind "$DISK" /var/tmp
         reboot() {{ mount -t tmpfs -o mode={mode} none /run/lock; }}
         redlock() {{ unshare --user --map-user=1000 /proc/self/fd/3 "$@"; }}
         job() {{ redlock run "$@" --once-per 20h -E 0 nightly echo ran; }}
         reboot; {script}"#
     );
-    let mut command = Command::new("unshare");
-    command.env("DISK", disk.path(""));
-    command.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &script]);
-    finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
+    finish(unshared(&[], &script).env("DISK", disk.path("")))
 }
 
 #[test]
@@ -210,9 +215,8 @@ fn copied_periods_keep_running_in_a_directory_on_a_disk() {
 /// user, and `as_admin` as root. `job` takes a lock in a directory, and `unguarded` does so without
 /// the restart guard. After `private_tmp`, the script sees `/var/tmp` as a service of systemd does.
 fn in_empty_machine(script: &str) -> Finished {
-    // The program stays open, because it may lie below /var/tmp.
     let script = format!(
-        r#"exec 3<"$0"; for folder in /run /dev/shm /var/tmp; do mount -t tmpfs none $folder; done
+        r#"for folder in /run /dev/shm /var/tmp; do mount -t tmpfs none $folder; done
         mkdir -p /run/user/1000 /run/lock
         as_admin() {{ /proc/self/fd/3 "$@"; }}
         redlock() {{ unshare --user --map-user=1000 /proc/self/fd/3 "$@"; }}
@@ -227,9 +231,7 @@ fn in_empty_machine(script: &str) -> Finished {
         }}
         {script}"#
     );
-    let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &script]);
-    finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
+    finish(unshared(&[], &script))
 }
 
 /// Checks that a directory is refused after this set-up, and works without the restart guard.
@@ -292,17 +294,13 @@ fn shared_and_lasting_directories_keep_the_guard() {
 /// Runs a script as the first process of a machine with an empty `/run`. `job` takes a lock in a
 /// directory, and `service` does so after these mounts, which only it sees.
 fn in_machine_with_services(script: &str) -> Finished {
-    // The program stays open, because it may lie below /tmp.
     let script = format!(
-        r#"exec 3<"$0"; mount -t tmpfs none /run
+        r#"mount -t tmpfs none /run
         job() {{ /proc/self/fd/3 run -w 20 --nodes file://$1 a echo ran; }}
         service() {{ unshare --mount sh -ec "$1; exec /proc/self/fd/3 run -w 20 --nodes file://$2 a echo ran"; }}
-        {script}
-        exit"#
+        {script}"#
     );
-    let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", &script]);
-    finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/"))
+    finish(unshared(PID_NAMESPACE, &script))
 }
 
 #[test]

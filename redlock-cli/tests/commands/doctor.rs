@@ -8,32 +8,25 @@ use redlock::testing::servers::{ClockStep, RedisCluster, RedisFleet, RedisServer
 use redlock_testkit::clock_shim;
 use redlock_testkit::support::Certificates;
 
-use crate::support::{AS_CLUSTER, Finished, Sandbox, at, client, configured, finish, redlock};
+use crate::support::{AS_CLUSTER, Finished, at, client, configured, evict, finish, mutual_tls, with_file};
 use crate::terminal::Terminal;
 
 /// Well configured servers, and a configuration file for them. Its limits are wide, so that a busy
 /// machine is no finding.
 struct Fleet {
     servers: RedisFleet,
-    sandbox: Sandbox,
+    urls: Vec<String>,
 }
 
 impl Fleet {
     fn new(count: usize) -> Self {
         let servers = RedisFleet::start_with(count, &RedisServer::options().persistent()).unwrap();
-        let fleet = Self { servers, sandbox: Sandbox::new() };
-        fleet.configure(&fleet.servers.admin_urls());
-        fleet
-    }
-
-    fn configure(&self, urls: &[String]) {
-        let limits = "expiration = '60s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'\ndriftFactor = 0.1";
-        self.sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {urls:?}\n{limits}\n"));
+        Self { urls: servers.admin_urls(), servers }
     }
 
     fn client(&self) -> LocksBuilder {
         let ttl = Duration::from_secs(60);
-        client(&self.servers.admin_urls()).ttl(ttl).max_ttl(ttl)
+        client(&self.urls).ttl(ttl).max_ttl(ttl)
     }
 
     fn admitted(count: usize) -> Self {
@@ -43,9 +36,11 @@ impl Fleet {
     }
 
     fn command(&self, options: &[&str]) -> std::process::Command {
-        let mut command = redlock(["doctor", "--config", self.sandbox.path("etc.toml").to_str().unwrap()]);
-        command.args(options);
-        command
+        let limits = "expiration = '60s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'\ndriftFactor = 0.1";
+        with_file(
+            &format!("[lock.redlock]\nnodes = {:?}\n{limits}", self.urls),
+            &[&["doctor"], options].concat(),
+        )
     }
 
     fn examine(&self, options: &[&str]) -> Finished {
@@ -60,11 +55,8 @@ fn healthy_new_servers_pass_without_writes() {
     assert!(ran.stdout.starts_with("Checked 3 nodes, of which 2 must grant: all good\n"), "{ran}");
     assert!(ran.stdout.ends_with("\nAll checks passed.\n"), "{ran}");
     assert!(fleet.servers.all_keys().unwrap().iter().all(Vec::is_empty));
-}
 
-#[test]
-fn trial_on_new_servers_advises_to_wait() {
-    Fleet::new(3).examine(&["--try"]).prints("the nodes are new: run `redlock wait` first");
+    fleet.examine(&["--try"]).prints("the nodes are new: run `redlock wait` first");
 }
 
 #[test]
@@ -84,8 +76,7 @@ fn busy_fleet_passes_and_keeps_its_locks() {
 #[test]
 fn an_error_comes_first_with_its_node_and_advice() {
     let fleet = Fleet::new(3);
-    fleet.servers.server(1).command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
-    fleet.servers.server(1).command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    evict(fleet.servers.server(1));
     for options in [&[][..], &["--fail-on", "error"]] {
         let ran = fleet.examine(options).exits(1);
         let lines: Vec<&str> = ran.stdout.lines().collect();
@@ -116,11 +107,11 @@ fn dead_minority_warns_and_dead_majority_exits_69() {
 
 #[test]
 fn unreadable_setting_fails_only_on_request() {
-    let fleet = Fleet::new(3);
+    let mut fleet = Fleet::new(3);
     for server in &fleet.servers {
         server.command(&["ACL", "SETUSER", "locker", "-config"]).unwrap();
     }
-    fleet.configure(&fleet.servers.urls());
+    fleet.urls = fleet.servers.urls();
     assert_eq!(fleet.examine(&["--json"]).exits(0).json()["worst"], "unknown");
     let ran = fleet.examine(&["--fail-on", "unknown"]).exits(1);
     assert!(ran.stdout.ends_with("No problem was found, but some settings could not be read.\n"), "{ran}");
@@ -234,9 +225,8 @@ fn clock_that_costs_a_vote_gets_the_same_advice_everywhere() {
 
     let result = run(&["doctor", "--json"]).exits(1).json();
     let findings = result["findings"].as_array().unwrap().iter();
-    let own = findings.filter(|one| one["node"] == fleet.server(2).address());
-    let of_clock: Vec<_> = own.filter(|one| one["found"].to_string().contains("clock")).collect();
-    assert!(matches!(of_clock[..], [one] if one["advice"].to_string().contains("synchronise")), "{result}");
+    let of_clock: Vec<_> = findings.filter(|one| one["advice"].to_string().contains("synchronise")).collect();
+    assert!(matches!(of_clock[..], [one] if one["node"] == fleet.server(2).address()), "{result}");
 
     let waited = run(&["wait", "--timeout", "0"]).exits(69);
     assert!(waited.stderr.contains("synchronise the clocks"), "{waited}");
@@ -248,8 +238,7 @@ fn expiring_certificates_are_a_warning() {
     for (hours, warns) in [(84, true), (1_000, false)] {
         let certificates = Certificates::expiring_in(Duration::from_secs(hours * 3_600));
         let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
-        let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
-        let files = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}");
+        let files = mutual_tls(&certificates);
         let ran = finish(configured(&[server.tls_url().unwrap()], &files, &["doctor"])).prints("encrypted");
         assert_eq!(ran.stdout.contains("expires"), warns, "{ran}");
         if warns {

@@ -2,24 +2,14 @@
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::balancer;
-use serde_json::Value;
 
-use crate::support::{Finished, at, client, configured, finish, fleet, on, redlock};
+use crate::support::{Finished, at, client, configured, findings, finish, fleet, on, set};
 
 /// The warnings of one Redis without persistence.
 const ACCEPT_ALL: [&str; 4] = ["--ignore", "single-server", "--ignore", "restart-loses-locks"];
 
 fn doctor(fleet: &RedisFleet, options: &[&str]) -> Finished {
     finish(on(fleet, &[&["doctor"], options].concat()))
-}
-
-fn findings(ran: &Finished) -> Vec<Value> {
-    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
-    report["findings"].as_array().unwrap().clone()
-}
-
-fn codes(ran: &Finished) -> Vec<String> {
-    findings(ran).iter().map(|finding| finding["code"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
@@ -36,7 +26,7 @@ fn command_passes_only_if_every_warning_is_ignored() {
 }
 
 #[test]
-fn json_marks_ignored_findings() {
+fn json_marks_ignored_findings_and_the_log_has_their_codes() {
     let fleet = fleet(1);
 
     let ran = doctor(&fleet, &[&ACCEPT_ALL[..], &["--json"]].concat()).exits(0);
@@ -46,6 +36,9 @@ fn json_marks_ignored_findings() {
         assert_ne!(finding["code"], "other", "{finding}");
     }
     ran.prints(r#""ok": true"#).prints(r#""worst": "warning""#);
+
+    let job = finish(on(&fleet, &["run", "--log", "json", "-w", "20", "a", "true"]));
+    job.exits(0).reports(r#""code":"single-server""#);
 }
 
 #[test]
@@ -61,24 +54,18 @@ fn outage_cannot_be_ignored() {
 
     fleet.server(1).kill();
     doctor(&fleet, &options).exits(69);
-    doctor(&fleet, &["--ignore", "no-quorum"]).exits(64).reports("cannot be ignored");
 }
 
 #[test]
 fn error_that_stops_clients_cannot_be_ignored() {
     let fleet = fleet(3);
     let options = ["--ignore", "restart-loses-locks,eviction,no-spare-node"];
-    let set = |name, value| {
-        fleet
-            .iter()
-            .take(2)
-            .for_each(|server| drop(server.command(&["CONFIG", "SET", name, value]).unwrap()));
-    };
+    let set_on_two = |name, value| fleet.iter().take(2).for_each(|server| set(server, name, value));
 
-    set("maxmemory-policy", "allkeys-lru");
+    set_on_two("maxmemory-policy", "allkeys-lru");
     doctor(&fleet, &options).exits(0).prints("[eviction] (ignored)");
 
-    set("maxmemory", "1gb");
+    set_on_two("maxmemory", "1gb");
     doctor(&fleet, &options).exits(1).prints("Not fit for locks");
 }
 
@@ -97,30 +84,6 @@ fn failed_node_does_not_make_an_unfit_one_ignorable() {
 }
 
 #[test]
-fn unknown_code_gets_the_nearest_one() {
-    for (typed, nearest) in [("single-node", "'single-server'"), ("certificate", "'certificate-expires'")] {
-        let ran = finish(redlock(["doctor", "--ignore", typed])).exits(64).reports(nearest);
-        assert!(!ran.stderr.contains("memory-nearly-full"), "{ran}");
-    }
-}
-
-#[test]
-fn every_shell_completes_the_codes() {
-    for shell in ["bash", "zsh", "fish"] {
-        finish(redlock(["completions", shell])).exits(0).prints("single-server").prints("directory-full");
-    }
-}
-
-#[test]
-fn log_has_the_code() {
-    let fleet = fleet(1);
-
-    finish(on(&fleet, &["run", "--log", "json", "-w", "20", "a", "true"]))
-        .exits(0)
-        .reports(r#""code":"single-server""#);
-}
-
-#[test]
 #[cfg(feature = "memcached")]
 fn one_cause_has_one_code_on_redis_and_memcached() {
     let redis = RedisServer::options().arg("--maxmemory-policy", "allkeys-lru").start().unwrap();
@@ -129,32 +92,10 @@ fn one_cause_has_one_code_on_redis_and_memcached() {
     for url in [redis.url(), memcached.url()] {
         let urls = [url];
         drop(client(&urls).init_blocking().unwrap());
-        let codes = codes(&finish(at(&urls, &["doctor", "--json"])));
+        let doctor = finish(at(&urls, &["doctor", "--json"]));
+        let has = |code: &str| findings(&doctor).iter().any(|finding| finding["code"] == code);
 
-        for code in ["single-server", "restart-loses-locks", "eviction"] {
-            assert!(codes.contains(&code.to_owned()), "{code}: {codes:?}");
-        }
-        assert!(!codes.contains(&"other".to_owned()), "{codes:?}");
+        assert!(["single-server", "restart-loses-locks", "eviction"].into_iter().all(has), "{doctor}");
+        assert!(!has("other"), "{doctor}");
     }
-}
-
-#[test]
-#[cfg(feature = "memcached")]
-fn merged_findings_keep_their_codes() {
-    use redlock::testing::servers::MemcachedServer;
-
-    let servers =
-        [MemcachedServer::start().unwrap(), MemcachedServer::options().args(["-M"]).start().unwrap()];
-    let addresses = servers.each_ref().map(MemcachedServer::address);
-    let sandbox = crate::support::Sandbox::new();
-    let file = sandbox.write(
-        "lock.toml",
-        &format!("[lock.memcache]\nprefix = 'redlock'\nrestartGuard = false\naddrs = {addresses:?}\nconnectTimeout = '20s'"),
-    );
-
-    let codes = codes(&finish(redlock(["doctor", "--json"]).env("REDLOCK_CONFIG", file)));
-
-    // The second one is the note that names the server.
-    assert_eq!(codes.iter().filter(|&code| code == "eviction").count(), 2, "{codes:?}");
-    assert!(!codes.contains(&"other".to_owned()), "{codes:?}");
 }

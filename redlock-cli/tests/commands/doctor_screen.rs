@@ -2,14 +2,12 @@
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Finished, Sandbox, finish, redlock};
+use crate::support::{Finished, Sandbox, finish, with_file};
 
 /// The limits are wide, so that a busy machine is no finding.
 fn run(urls: &[String], arguments: &[&str]) -> Finished {
     let limits = "expiration = '20s'\nnodeTimeout = '15s'\nconnectTimeout = '20s'\ndriftFactor = 0.2";
-    let sandbox = Sandbox::new();
-    let file = sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {urls:?}\n{limits}\n"));
-    finish(redlock(arguments).env("REDLOCK_CONFIG", file).env_remove("COLUMNS"))
+    finish(with_file(&format!("[lock.redlock]\nnodes = {urls:?}\n{limits}"), arguments).env_remove("COLUMNS"))
 }
 
 #[track_caller]

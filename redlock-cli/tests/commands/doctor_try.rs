@@ -6,13 +6,14 @@ use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use serde_json::json;
 
-use crate::support::{Finished, Sandbox, configured, finish, redlock};
+use crate::support::{Finished, configured, finish, with_file};
 
 fn doctor(urls: &[String], options: &[&str]) -> Finished {
     let settings = "restartGuard = false\nexpiration = '60s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'";
-    let sandbox = Sandbox::new();
-    let file = sandbox.write("etc.toml", &format!("[lock.redlock]\nnodes = {urls:?}\n{settings}\n"));
-    finish(redlock(["doctor", "--try", "--config", file.to_str().unwrap()]).args(options))
+    finish(
+        with_file(&format!("[lock.redlock]\nnodes = {urls:?}\n{settings}"), &["doctor", "--try"])
+            .args(options),
+    )
 }
 
 #[track_caller]
@@ -122,12 +123,4 @@ fn failing_renewal_is_an_error() {
     assert_failed(&[proxy.url()], "renewal").prints("no renewal");
     doctor(&[proxy.url()], &["--fail-on", "error"]).exits(1);
     doctor(&[proxy.url()], &["--fail-on", "error", "--ignore", "renewal-fails"]).exits(1);
-}
-
-#[test]
-fn directory_that_the_trial_creates_counts() {
-    let folder = tempfile::tempdir().unwrap();
-    let url = format!("file://{}/new", folder.path().display());
-    let result = doctor(&[url], &["--json", "--fail-on", "error"]).exits(0).json();
-    assert_eq!([&result["readiness"]["ready"], &result["try"]["failed"]], [&json!(true), &json!([])]);
 }

@@ -8,27 +8,11 @@ mod logins;
 mod members;
 mod memory;
 
-use redlock::testing::servers::RedisServer;
-
 use crate::support::{Finished, configured, finish};
 
 /// Runs the command without the restart guard, so that new servers grant locks at once.
 fn run(url: &str, settings: &str, arguments: &[&str]) -> Finished {
     finish(configured(&[url.to_owned()], &format!("restartGuard = false\n{settings}"), arguments))
-}
-
-fn set(server: &RedisServer, name: &str, value: &str) {
-    server.command(&["CONFIG", "SET", name, value]).unwrap();
-}
-
-fn info(server: &RedisServer) -> String {
-    server.command(&["INFO"]).unwrap().text().unwrap().to_owned()
-}
-
-fn info_number(server: &RedisServer, name: &str) -> u64 {
-    let info = info(server);
-    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    value.unwrap().parse().unwrap()
 }
 
 /// Checks that a job runs, and that `wait` and `doctor` agree. Returns the report.

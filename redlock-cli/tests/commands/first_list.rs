@@ -1,56 +1,14 @@
 //! The first command has a wrong list of nodes. After the correction, the commands name a remedy
 //! that works.
 
-use redlock::testing::servers::{MemcachedServer, RedisFleet};
+use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock_testkit::servers::Server;
 
-use crate::support::{Finished, Process, at, finish, fleet, on};
+use crate::support::{Finished, Process, at, evict, finish, fleet, on};
 
 const REMEDY: &str = "stop all clients and run `redlock init`";
 const NOT_A_MEMBER: &str = "it is not a member";
 const JOB: [&str; 4] = ["run", "-n", "job", "true"];
-
-#[derive(Debug, Clone, Copy)]
-enum Mistake {
-    ClosedPort,
-    OtherHostName,
-    ForgottenServer,
-    ExtraServer,
-}
-
-impl Mistake {
-    /// The wrong list. The first three URLs are the right one, and the server of the fourth is
-    /// stopped.
-    fn list(self, urls: &[String]) -> Vec<String> {
-        let mut list = urls[..2].to_vec();
-        match self {
-            Self::ClosedPort => list.push(urls[3].clone()),
-            Self::OtherHostName => list.push(urls[2].replace("127.0.0.1", "localhost")),
-            Self::ForgottenServer => {}
-            Self::ExtraServer => list.extend_from_slice(&urls[2..]),
-        }
-        list
-    }
-
-    fn assert_remedy_on_each_store(self) {
-        let redis = RedisFleet::start(4).unwrap();
-        redis.server(3).kill();
-        self.assert_remedy(&redis.urls());
-
-        let memcached = [(); 4].map(|()| MemcachedServer::start().unwrap());
-        memcached[3].kill();
-        self.assert_remedy(&memcached.each_ref().map(MemcachedServer::url));
-    }
-
-    fn assert_remedy(self, urls: &[String]) {
-        finish(at(&self.list(urls), &JOB)).exits(69);
-
-        let corrected = &urls[..3];
-        finish(at(corrected, &JOB)).reports(REMEDY);
-        finish(at(corrected, &["doctor"])).prints(REMEDY);
-
-        follow_remedy(corrected);
-    }
-}
 
 fn follow_remedy(urls: &[String]) {
     finish(at(urls, &["init", "--yes"])).exits(0);
@@ -63,24 +21,33 @@ fn assert_reported_once(ran: &Finished) {
     assert_eq!(ran.stderr.matches(NOT_A_MEMBER).count(), 1, "{ran}");
 }
 
-#[test]
-fn mistyped_port_has_a_remedy() {
-    Mistake::ClosedPort.assert_remedy_on_each_store();
+/// The first three servers are the right list, and the fourth is stopped.
+fn assert_each_mistake_has_a_remedy<S: Server>(start: fn() -> S, url: fn(&S) -> String) {
+    // Each returns the end of the wrong list.
+    let mistakes: [fn(&[String]) -> Vec<String>; 4] = [
+        |urls| vec![urls[3].clone()],
+        |urls| vec![urls[2].replace("127.0.0.1", "localhost")],
+        |_| Vec::new(),
+        |urls| urls[2..].to_vec(),
+    ];
+
+    for mistake in mistakes {
+        let servers = [(); 4].map(|()| start());
+        servers[3].kill();
+        let urls = servers.each_ref().map(url);
+        finish(at(&[&urls[..2], &mistake(&urls)].concat(), &JOB)).exits(69);
+
+        let corrected = &urls[..3];
+        finish(at(corrected, &JOB)).reports(REMEDY);
+        finish(at(corrected, &["doctor"])).prints(REMEDY);
+        follow_remedy(corrected);
+    }
 }
 
 #[test]
-fn other_host_name_has_a_remedy() {
-    Mistake::OtherHostName.assert_remedy_on_each_store();
-}
-
-#[test]
-fn forgotten_server_has_a_remedy() {
-    Mistake::ForgottenServer.assert_remedy_on_each_store();
-}
-
-#[test]
-fn extra_server_has_a_remedy() {
-    Mistake::ExtraServer.assert_remedy_on_each_store();
+fn wrong_port_name_or_number_of_servers_has_a_remedy() {
+    assert_each_mistake_has_a_remedy(|| RedisServer::start().unwrap(), RedisServer::url);
+    assert_each_mistake_has_a_remedy(|| MemcachedServer::start().unwrap(), MemcachedServer::url);
 }
 
 #[test]
@@ -136,7 +103,10 @@ fn misconfigured_member_causes_one_warning() {
     assert_warns("+pexpire");
 
     faulty.command(&["ACL", "SETUSER", "locker", "+pexpire"]).unwrap();
-    faulty.command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
-    faulty.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    evict(faulty);
     assert_warns("allkeys-lru");
+
+    faulty.command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
+    finish(on(&fleet, &["run", "job", "true"])).exits(0);
+    finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(1).prints("WRONGPASS");
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::support::{Certificates, LIMIT, poll};
 
-use crate::support::{Finished, Sandbox, at, finish, redlock, with_password_apart};
+use crate::support::{Finished, at, finish, mutual_tls, redlock, with_file, with_password_apart};
 
 /// Returns the first run that prints this text. A list has the default timeouts, which a busy
 /// machine can exceed.
@@ -27,9 +27,7 @@ fn follow_hint(failure: &Finished, url: &str, settings: &str) {
     let quoted: Vec<_> = hint.split('`').skip(1).step_by(2).collect();
     let head = quoted.join("\n").replace("URL", url).replace(", ...", "");
 
-    let sandbox = Sandbox::new();
-    let file = sandbox.write("lock.toml", &format!("{head}\n{settings}"));
-    finish(redlock(["run", "-w", "20", "--config"]).arg(file).args(["job", "true"])).exits(0);
+    finish(with_file(&format!("{head}\n{settings}"), &["run", "-w", "20", "job", "true"])).exits(0);
 }
 
 #[test]
@@ -38,8 +36,8 @@ fn advice_on_the_restart_guard_works_with_a_list() {
     let server = RedisServer::start().unwrap();
     let url = server.url();
 
-    let with_file = finish(at(&[server.url()], &["run", "-n", "job", "true"])).reports(SETTING);
-    assert!(!with_file.stderr.contains("has no flag"), "{with_file}");
+    let of_file = finish(at(&[server.url()], &["run", "-n", "job", "true"])).reports(SETTING);
+    assert!(!of_file.stderr.contains("has no flag"), "{of_file}");
 
     let failure = run_until(with_option("run", &url).args(["-n", "job", "true"]), SETTING);
     follow_hint(&failure, &url, SETTING);
@@ -51,7 +49,7 @@ fn advice_on_a_client_certificate_works_with_a_list() {
     let certificates = Certificates::new();
     let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
     let url = server.tls_url().unwrap();
-    let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
+    let ca = certificates.text("ca.crt");
 
     run_until(with_option("doctor", &url).env("REDLOCK_CA_FILE", &ca), HINT);
     let spare = RedisServer::options().tls(certificates.server(true)).start().unwrap();
@@ -62,8 +60,7 @@ fn advice_on_a_client_certificate_works_with_a_list() {
     }
     let failure = run_until(with_option("run", &url).args(["job", "true"]).env("REDLOCK_CA_FILE", &ca), HINT);
 
-    let settings = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}\nrestartGuard = false");
-    follow_hint(&failure, &url, &settings);
+    follow_hint(&failure, &url, &format!("{}\nrestartGuard = false", mutual_tls(&certificates)));
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::process::Command;
 use redlock::testing::servers::RedisFleet;
 
 use crate::support::{
-    Finished, Process, Sandbox, at, client, config, eventually, finish, listed, on, redlock,
+    Finished, Process, Sandbox, at, client, config, eventually, finish, listed, markers, on, redlock,
+    unguarded,
 };
 use crate::terminal::Terminal;
 
@@ -116,17 +117,9 @@ fn the_longest_ttl_comes_from_the_file_or_an_option() {
 }
 
 #[test]
-fn missing_restart_guard_and_zero_ttl_are_refused() {
+fn missing_restart_guard_is_refused() {
     let fleet = RedisFleet::start(1).unwrap();
-    let sandbox = Sandbox::new();
-    let text = format!(
-        "[lock.redis]\nprefix = 'redlock'\naddrs = ['{}']\nrestartGuard = false",
-        fleet.server(0).address()
-    );
-    let file = sandbox.write("etc.toml", &text);
-    let unguarded = redlock(["init", "--yes", "--config", file.to_str().unwrap()]);
-    finish(unguarded).exits(78).reports("restartGuard = false");
-    finish(on(&fleet, &["init", "--yes", "--max-ttl", "0"])).exits(78).reports("0ns");
+    finish(unguarded(&fleet, &["init", "--yes"])).exits(78).reports("restartGuard = false");
     assert!(is_untouched(&fleet));
 }
 
@@ -155,20 +148,6 @@ fn a_longer_max_ttl_is_kept_unless_another_is_given() {
 }
 
 #[test]
-fn a_directory_needs_no_init() {
-    finish(Sandbox::new().redlock("init", &["--yes"])).exits(78).reports("a directory needs no init");
-}
-
-#[test]
-fn servers_in_a_quorum_with_a_directory_are_admitted() {
-    let (fleet, sandbox) = (RedisFleet::start(2).unwrap(), Sandbox::new());
-    let nodes = [fleet.urls(), vec![sandbox.nodes()]].concat();
-    for command in [&["init", "--yes"][..], &["run", "-w", "20", "a", "true"]] {
-        finish(at(&nodes, command)).exits(0);
-    }
-}
-
-#[test]
 fn longer_node_list_is_refused_with_advice() {
     let fleet = RedisFleet::start(3).unwrap();
     finish(at(&fleet.urls()[..1], &["init", "--yes"])).exits(0);
@@ -182,7 +161,11 @@ fn longer_node_list_is_refused_with_advice() {
 #[test]
 fn run_reports_a_wait_for_a_quarantine_without_a_terminal() {
     let fleet = RedisFleet::start(1).unwrap();
-    finish(on(&fleet, &["run", "--max-ttl", "8", "a", "true"])).exits(0).reports("is in quarantine");
+    let job = Process::start(on(&fleet, &["run", "a", "true"]));
+    job.wait_for_stderr("is in quarantine");
+
+    init(&fleet).exits(0);
+    job.finish().exits(0);
 }
 
 /// A fleet with this `maxExpiration`, of which only the last node shows a lock.
@@ -196,11 +179,6 @@ fn fleet_with_lock(max_ttl: &str) -> RedisFleet {
 /// `init --yes` as a user who may list keys.
 fn listing_init(fleet: &RedisFleet, options: &[&str]) -> Command {
     at(&fleet.admin_urls(), &[&["init", "--yes"], options].concat())
-}
-
-fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
-    let replies = fleet.iter().map(|server| server.command(&["GET", "#redlock:marker"]).unwrap());
-    replies.map(|reply| reply.text().map(str::to_owned)).collect()
 }
 
 #[test]

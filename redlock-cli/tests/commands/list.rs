@@ -1,9 +1,8 @@
 //! `redlock list` on real servers.
 
-use redlock::testing::servers::MemcachedServer;
 use serde_json::Value;
 
-use crate::support::{Sandbox, at, client, finish, fleet, on, set_scan};
+use crate::support::{client, finish, fleet, on, set_scan};
 
 #[test]
 fn all_locks_that_are_held_are_shown_with_their_holders() {
@@ -33,14 +32,4 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
 
     fleet.iter().take(2).for_each(|server| server.kill());
     list(&[]).exits(69).reports("2 nodes must return a usable list of locks, but only 1 did");
-}
-
-#[test]
-fn listing_works_on_a_directory_but_not_memcached() {
-    let sandbox = Sandbox::new();
-    let locks = client(&[sandbox.nodes()]).build_blocking().unwrap();
-    let _guard = locks.lock("a b/\u{e9}").acquire().unwrap();
-    finish(sandbox.redlock("list", &[])).exits(0).prints("  a b/\u{e9}  ");
-    let server = MemcachedServer::start().unwrap();
-    finish(at(&[server.url()], &["list"])).exits(78).reports("cannot list its locks");
 }

@@ -1,119 +1,31 @@
-//! Locks whose keys outlast `maxExpiration`, on each store and during planned work on the nodes.
+//! Locks whose keys outlast `maxExpiration`, during planned work on the nodes.
 
 use std::process::Command;
 use std::time::Duration;
 
-use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisSentinels};
-use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT, servers_with, steady_sentinels};
+use redlock::testing::servers::RedisFleet;
+use redlock_testkit::support::servers_with;
 
 use crate::support::{
-    Process, SHORT_TTL, Sandbox, at, client, eventually, finish, fleet, hidden, quick, redlock,
+    Process, SHORT_TTL, Sandbox, at, client, config, eventually, findings, finish, fleet, hidden, quick,
+    redlock,
 };
 
-const DAY: Duration = Duration::from_secs(86_400);
-
 /// Runs a command that gets SIGKILL, so that the lock `a` is left to expire.
-fn kill_holder(command: impl Fn(&[&str]) -> Command, delay: &str) {
+pub(crate) fn kill_holder(command: impl Fn(&[&str]) -> Command, delay: &str) {
     let job = ["run", "-w", "20", "--takeover-delay", delay, "a", "sh", "-c", "kill -KILL $$"];
     finish(command(&job)).exits(137);
 }
 
 /// Checks that a dead holder keeps others out for about this long.
 #[track_caller]
-fn assert_kept_for(command: impl Fn(&[&str]) -> Command, time: Duration) {
+pub(crate) fn assert_kept_for(command: impl Fn(&[&str]) -> Command, time: Duration) {
     finish(command(&["run", "-n", "a", "true"])).exits(1);
 
     let status = finish(command(&["status", "--json", "a"])).json();
     let remaining = Duration::from_millis(status["locks"][0]["remaining_ms"].as_u64().unwrap());
     assert!(remaining.abs_diff(time) < Duration::from_secs(60), "{status:#}");
-}
-
-fn assert_keeps_a_delay_of(days: u32, command: impl Fn(&[&str]) -> Command) {
-    kill_holder(&command, &format!("{days}d"));
-    assert_kept_for(&command, days * DAY);
-}
-
-#[test]
-fn redis_keeps_a_delay_of_days() {
-    let fleet = fleet(3);
-    assert_keeps_a_delay_of(364, |arguments| at(&fleet.urls(), arguments));
-}
-
-#[test]
-fn directory_keeps_a_delay_of_days() {
-    let sandbox = Sandbox::new();
-    assert_keeps_a_delay_of(364, |arguments| at(&[sandbox.nodes()], arguments));
-}
-
-#[test]
-fn master_behind_sentinels_keeps_a_delay_of_days() {
-    let group = steady_sentinels(RedisSentinels::start().unwrap());
-    let sandbox = Sandbox::new();
-    let table = format!(
-        "[lock.redis]\nprefix = 'redlock'\naddrs = {:?}\nmasterName = '{}'\nexpiration = '10s'\n\
-         nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'\n\
-         username = 'locker'\npassword = 'pw'",
-        group.sentinel_addresses(),
-        RedisSentinels::MASTER_NAME,
-    );
-    for server in group.servers() {
-        server.command(&["ACL", "SETUSER", "locker", "on", ">pw", "~*", "+@all"]).unwrap();
-    }
-    let file = sandbox.write("lock.toml", &table);
-    let command = |arguments: &[&str]| {
-        let mut command = redlock(arguments);
-        command.env("REDLOCK_CONFIG", &file);
-        command
-    };
-
-    finish(command(&["init", "--yes"])).exits(0);
-    assert_keeps_a_delay_of(2, command);
-}
-
-#[test]
-fn memcached_keeps_up_to_30_days() {
-    let server = MemcachedServer::start().unwrap();
-    let command = |arguments: &[&str]| at(&[server.url()], arguments);
-    finish(command(&["init", "--yes"])).exits(0);
-
-    finish(command(&["run", "--takeover-delay", "30d", "a", "true"]))
-        .exits(78)
-        .reports("shorten them by 10s");
-
-    // The fencing counter must outlast the lock, and so the 30 days.
-    kill_holder(command, &format!("{}s", (30 * DAY).as_secs() - 10));
-    assert_kept_for(command, 30 * DAY);
-    let status = finish(command(&["status", "--json", "a"])).json();
-    assert!(status["locks"][0]["token"].is_u64(), "{status:#}");
-}
-
-#[cfg(feature = "etcd")]
-#[test]
-fn etcd_keeps_a_delay_of_days() {
-    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
-    let command = |arguments: &[&str]| at(&[ensemble.url()], arguments);
-
-    finish(command(&["init", "--yes"])).exits(0);
-    assert_keeps_a_delay_of(364, command);
-}
-
-#[cfg(feature = "zookeeper")]
-#[test]
-fn zookeeper_keeps_the_delay_that_its_sessions_allow() {
-    let options = redlock::testing::servers::ZooKeeperEnsemble::options();
-    let ensemble = options.longest_session(Duration::from_secs(628)).start(1).unwrap();
-    let command = |arguments: &[&str]| at(&[ensemble.url()], arguments);
-    finish(command(&["init", "--yes"])).exits(0);
-
-    for (subcommand, delay) in [("run", "11m"), ("elect", "11m"), ("run", "300d")] {
-        finish(command(&[subcommand, "--takeover-delay", delay, "a", "true"]))
-            .exits(78)
-            .reports("can keep a lock for at most 610s")
-            .reports("raise maxSessionTimeout");
-    }
-
-    kill_holder(command, "10m");
-    assert_kept_for(command, Duration::from_secs(610));
+    assert!(status["locks"][0]["token"].is_u64(), "the fencing counter must last as long: {status:#}");
 }
 
 /// Three nodes and a spare, with a short quarantine.
@@ -204,11 +116,9 @@ fn doctor_finds_a_key_that_a_release_has_missed_and_wait_removes_it() {
     leave_on_all(&fleet, &urls);
     age(&fleet);
     let stray_nodes = || {
-        let report = finish(quick(&urls, &["doctor", "--json"])).json();
-        let findings = report["findings"].as_array().unwrap().iter();
-        Vec::from_iter(
-            findings.filter(|found| found["code"] == "stray-key").map(|found| found["node"].clone()),
-        )
+        let mut found = findings(&finish(quick(&urls, &["doctor", "--json"])));
+        found.retain(|finding| finding["code"] == "stray-key");
+        Vec::from_iter(found.iter().map(|finding| finding["node"].clone()))
     };
     assert!(stray_nodes().is_empty());
 
@@ -242,8 +152,8 @@ fn run_reports_a_missed_release_and_a_later_run_removes_its_key() {
 
 #[test]
 fn command_that_status_prints_frees_only_the_dead_holders_lock() {
-    let fleet = fleet(3);
-    let command = |arguments: &[&str]| at(&fleet.urls(), arguments);
+    let (fleet, urls) = start();
+    let command = |arguments: &[&str]| quick(&urls, arguments);
     kill_holder(command, "10m");
     age(&fleet);
 
@@ -259,27 +169,16 @@ fn command_that_status_prints_frees_only_the_dead_holders_lock() {
     finish(command(&["list"])).prints(start);
     finish(command(&["run", "-v", "-n", "a", "true"])).exits(1).reports(start);
 
-    let words: Vec<_> = advice.split(' ').skip(1).collect();
-    finish(command(&words)).exits(0).prints("revoked: the lock has ended");
+    // The advice repeats the options that select the nodes.
+    let sandbox = Sandbox::new();
+    let file = sandbox.write("my locks.toml", &config(&urls, "expiration = '4s'\nmaxExpiration = '4s'"));
+    let status = finish(redlock(["status", "--config", file.to_str().unwrap(), "a"]));
+    let words = shlex::split(status.stdout.split('`').nth(1).unwrap()).unwrap();
+    finish(redlock(&words[1..])).exits(0).prints("revoked: the lock has ended");
 
     kill_holder(command, "10m");
-    finish(command(&words)).exits(1).reports("another fencing token");
+    finish(redlock(&words[1..])).exits(1).reports("another fencing token");
     assert_kept_for(command, Duration::from_secs(610));
-}
-
-#[test]
-fn command_that_status_prints_has_the_options_that_select_the_nodes() {
-    let fleet = fleet(1);
-    kill_holder(|arguments| at(&fleet.urls(), arguments), "10m");
-    age(&fleet);
-
-    let sandbox = Sandbox::new();
-    let file = sandbox.write("my locks.toml", &crate::support::config(&fleet.urls(), ""));
-    let status = finish(redlock(["status", "--config", file.to_str().unwrap(), "a"]));
-    let advice = shlex::split(status.stdout.split('`').nth(1).unwrap()).unwrap();
-
-    let words: Vec<_> = advice.iter().skip(1).map(String::as_str).collect();
-    finish(redlock(&words)).exits(0).prints("revoked: the lock has ended");
 }
 
 #[test]

@@ -60,6 +60,14 @@ fn assert_pages_render(program: &[&str]) {
 }
 
 #[test]
+fn help_has_the_exit_codes() {
+    finish(redlock(["--version"])).exits(0).prints("redlock ");
+    finish(redlock(["--help"])).exits(0).prints("Exit codes: 0 success");
+    finish(redlock(["status", "--help"])).exits(0).prints("69 no quorum has replied");
+    finish(redlock([""; 0])).exits(64).reports("Usage: ");
+}
+
+#[test]
 fn the_exit_codes_of_all_subcommands_are_in_one_table() {
     let page = page(&[]);
     let (_, table) = page.split_once(".TS\n").unwrap();
@@ -86,9 +94,10 @@ fn all_pages_are_written_into_a_directory() {
 }
 
 #[test]
-fn completions_name_every_subcommand() {
+fn completions_name_subcommands_and_findings() {
     for shell in ["bash", "zsh", "fish"] {
-        let script = finish(redlock(["completions", shell])).exits(0).stdout;
+        let ran = finish(redlock(["completions", shell])).exits(0);
+        let script = ran.prints("single-server").prints("directory-full").stdout;
         let missing = subcommands().into_iter().find(|name| !script.contains(name.as_str()));
         assert_eq!(missing, None, "{shell}");
     }

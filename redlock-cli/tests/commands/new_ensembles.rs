@@ -1,8 +1,18 @@
 //! The commands on an etcd or ZooKeeper that is new, or has returned without its data.
 
-use redlock_testkit::servers::{Layout, Options, Servers};
+use std::process::Command;
 
-use crate::support::{Finished, Process, at, client, configured, finish, quick};
+use redlock_testkit::servers::{Layout, Options, Servers};
+use serde_json::Value;
+
+use crate::support::{Finished, Process, client, configured, findings, finish};
+use crate::wait::assert_wait_admits;
+
+/// The quarantine outlasts all steps before `init`, also on a busy machine.
+const LONG_QUARANTINE: &str = "maxExpiration = '300s'";
+const DOCTOR: &[&str] = &["doctor", "--json", "--ignore", "single-server"];
+const INIT: &[&str] = &["init", "--yes"];
+const JOB: &[&str] = &["run", "-n", "job", "true"];
 
 fn start_empty(layout: Layout) -> (Servers, [String; 1]) {
     let servers = Options { ensemble_size: 1, ..Options::default() }.start(layout).unwrap();
@@ -12,115 +22,89 @@ fn start_empty(layout: Layout) -> (Servers, [String; 1]) {
     (servers, [url])
 }
 
-fn state(status: &Finished) -> String {
-    status.json()["nodes"][0]["state"].as_str().unwrap().to_owned()
+fn command(urls: &[String], arguments: &[&str]) -> Command {
+    configured(urls, LONG_QUARANTINE, arguments)
 }
 
-fn codes(doctor: &Finished) -> Vec<String> {
-    let findings = doctor.json()["findings"].as_array().unwrap().clone();
-    findings.iter().map(|finding| finding["code"].as_str().unwrap().to_owned()).collect()
+fn has_code(doctor: &Finished, code: &str) -> bool {
+    findings(doctor).iter().any(|finding| finding["code"] == code)
 }
 
-fn commands_show_each_state_until_init(layout: Layout) {
-    let (_servers, urls) = start_empty(layout);
-    let run = |arguments: &[&str]| finish(at(&urls, arguments));
+fn state(urls: &[String], settings: &str) -> Value {
+    finish(configured(urls, settings, &["status", "--json"])).json()["nodes"][0]["state"].clone()
+}
 
-    // No reader starts the quarantine, so the store stays new.
-    let doctor = run(&["doctor", "--json", "--ignore", "single-server"]).exits(0);
-    assert!(codes(&doctor).contains(&"new-node".to_owned()), "{doctor}");
+fn readers_leave_the_store_new(urls: &[String]) {
+    let run = |arguments: &[&str]| finish(command(urls, arguments));
+
+    assert!(has_code(&run(DOCTOR).exits(0), "new-node"));
     run(&["list"]).exits(69).reports("run `redlock wait`");
-    let status = run(&["status", "--json", "job"]);
-    assert_eq!(status.json()["locks"][0]["state"], "unknown", "{status}");
-    assert_eq!(state(&run(&["status", "--json"])), "new");
+    assert_eq!(run(&["status", "--json", "job"]).exits(69).json()["locks"][0]["state"], "unknown");
+    assert_eq!(state(urls, LONG_QUARANTINE), "new");
+}
 
-    run(&["run", "-n", "job", "--", "true"])
-        .exits(69)
-        .reports("in quarantine for another")
-        .reports("`redlock init`");
-    let doctor = run(&["doctor", "--json", "--ignore", "single-server"]).exits(1);
-    assert!(codes(&doctor).contains(&"quarantine".to_owned()), "{doctor}");
-    assert_eq!(state(&run(&["status", "--json"])), "quarantined");
+fn first_job_starts_the_quarantine(urls: &[String]) {
+    let run = |arguments: &[&str]| finish(command(urls, arguments));
+
+    run(JOB).exits(69).reports("in quarantine for another").reports("`redlock init`");
+    assert!(has_code(&run(DOCTOR).exits(1), "quarantine"));
+    assert_eq!(state(urls, LONG_QUARANTINE), "quarantined");
+    run(&["status", "job"]).exits(69).prints("  quarantined\n");
     run(&["wait", "--timeout", "0"]).exits(69).reports("in quarantine");
-
-    run(&["init", "--yes"])
-        .exits(0)
-        .prints("quarantined for another")
-        .prints("Admitted:")
-        .prints("  admitted");
-    assert_eq!(state(&run(&["status", "--json"])), "admitted");
-    run(&["doctor", "--ignore", "single-server"]).exits(0).prints("without its data it gets a quarantine");
-    run(&["run", "-n", "job", "--", "true"]).exits(0);
 }
 
-fn wait_returns_when_a_new_client_can_lock(layout: Layout) {
-    let (_servers, urls) = start_empty(layout);
+fn client_without_the_guard_does_not_wait(urls: &[String]) {
+    const NO_GUARD: &str = "restartGuard = false";
+    let run = |arguments: &[&str]| finish(configured(urls, NO_GUARD, arguments));
 
-    finish(quick(&urls, &["wait"])).exits(0).reports("in quarantine").prints("Every node can grant");
-    finish(quick(&urls, &["list"])).exits(0);
-    finish(quick(&urls, &["run", "-n", "job", "--", "true"])).exits(0);
+    assert_eq!(state(urls, NO_GUARD), "unguarded");
+    run(DOCTOR).exits(0).prints("set `restartGuard = true`");
+    run(INIT).exits(78).reports("no restart guard");
+    run(JOB).exits(0);
 }
 
-fn waiting_job_says_why_and_runs_after_init(layout: Layout) {
-    let (_servers, urls) = start_empty(layout);
-    let job =
-        Process::start(configured(&urls, "maxExpiration = '40s'", &["run", "-w", "60", "job", "--", "true"]));
-    job.wait_for_stderr("`redlock init` skips it");
-
-    finish(at(&urls, &["init", "--yes"])).exits(0);
-    job.finish().exits(0);
-}
-
-fn init_changes_nothing_beside_a_held_lock(layout: Layout) {
-    let (_servers, urls) = start_empty(layout);
-    let holder = client(&urls).restart_guard(false).build_blocking().unwrap();
+fn init_ends_the_quarantine_once_no_lock_is_held(urls: &[String]) {
+    let holder = client(urls).restart_guard(false).build_blocking().unwrap();
     let guard = holder.lock("job").acquire().unwrap();
 
-    let init = Process::start(at(&urls, &["init", "--yes"]));
+    let init = Process::start(command(urls, INIT));
     init.wait_for_stderr("waiting up to 30 s: the lock job is held");
     assert!(!init.stdout().contains("Admitted:"));
 
     guard.release().unwrap();
-    init.finish().exits(0).prints("Admitted:");
+    init.finish().exits(0).prints("quarantined for another").prints("Admitted:").prints("  admitted");
+    assert_eq!(state(urls, LONG_QUARANTINE), "admitted");
+    finish(command(urls, DOCTOR)).exits(0).prints("without its data it gets a quarantine");
 
     let _guard = holder.lock("job").acquire().unwrap();
-    finish(at(&urls, &["init", "--yes"])).exits(0).prints("already admitted");
+    finish(command(urls, INIT)).exits(0).prints("already admitted");
 }
 
-fn commands_say_that_the_guard_is_off(layout: Layout) {
-    let (_servers, urls) = start_empty(layout);
-    let run = |arguments: &[&str]| finish(configured(&urls, "restartGuard = false", arguments));
+fn check(layout: Layout) {
+    let (servers, urls) = start_empty(layout);
+    readers_leave_the_store_new(&urls);
+    first_job_starts_the_quarantine(&urls);
 
-    assert_eq!(state(&run(&["status", "--json"])), "unguarded");
-    run(&["doctor", "--ignore", "single-server"]).exits(0).prints("set `restartGuard = true`");
-    run(&["init", "--yes"]).exits(78).reports("no restart guard");
-    run(&["run", "-n", "job", "--", "true"]).exits(0);
+    // The advice is given only while the store shows no earlier use.
+    let waiting = Process::start(command(&urls, &["run", "-w", "600", "other", "true"]));
+    waiting.wait_for_stderr("`redlock init` skips it");
+    client_without_the_guard_does_not_wait(&urls);
+    init_ends_the_quarantine_once_no_lock_is_held(&urls);
+    waiting.finish().exits(0);
+
+    servers.flush().unwrap();
+    assert_wait_admits(&urls);
 }
 
-macro_rules! test_on_each_ensemble {
-    ($($test:ident,)+) => {
-        #[cfg(feature = "etcd")]
-        mod etcd {
-            $(#[test]
-            fn $test() {
-                super::$test(super::Layout::Etcd);
-            })+
-        }
-
-        #[cfg(feature = "zookeeper")]
-        mod zookeeper {
-            $(#[test]
-            #[ignore = "second tier: ensembles start slowly"]
-            fn $test() {
-                super::$test(super::Layout::ZooKeeper);
-            })+
-        }
-    };
+#[test]
+#[cfg(feature = "etcd")]
+fn etcd() {
+    check(Layout::Etcd);
 }
 
-test_on_each_ensemble! {
-    commands_show_each_state_until_init,
-    wait_returns_when_a_new_client_can_lock,
-    waiting_job_says_why_and_runs_after_init,
-    init_changes_nothing_beside_a_held_lock,
-    commands_say_that_the_guard_is_off,
+#[test]
+#[cfg(feature = "zookeeper")]
+#[ignore = "second tier: ensembles start slowly"]
+fn zookeeper() {
+    check(Layout::ZooKeeper);
 }

@@ -1,15 +1,16 @@
 //! Log, metrics, `readiness()`, `doctor` and `wait` agree on a node that cannot vote, and on its
 //! return.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
+use std::{fs, thread};
 
 use redlock::testing::servers::{MemcachedServer, RedisServer};
+use redlock_testkit::servers::Server;
 use redlock_testkit::support::poll;
 
-use crate::support::{Process, Sandbox, at, client, finish};
+use crate::support::{Process, Sandbox, at, client, finish, set};
 
 /// Longer than a quarantine and the next regular check.
 const LIMIT: Duration = Duration::from_secs(70);
@@ -22,50 +23,55 @@ const FOREIGN: [&str; 2] = ["node cannot be used", "node is out of quarantine"];
 /// The function that ends a fault.
 type Repair<'a> = Box<dyn FnOnce() + 'a>;
 
-/// Defines a test for each row: the fault, the metric's reason, the two events, and a text that
-/// names the cause.
-macro_rules! states {
-    ($($(#[$tier:meta])? $name:ident: $store:ident, $fault:expr, $reason:literal, $events:ident, $cause:literal;)*) => {$(
-        #[test]
-        $(#[$tier])?
-        fn $name() {
-            let servers = [(); 3].map(|()| $store());
-            let urls: Vec<_> = servers.iter().map(|server| server.url()).collect();
-            drop(client(&urls).init_blocking().unwrap());
-            let observers = Observers::start(urls, servers[0].address());
-            let repair = $fault(&servers[0]);
-            observers.agree_on_fault($reason, $events[0], $cause);
-            repair();
-            observers.agree_on_return($events);
-        }
-    )*};
+/// Injects a fault into the first of three servers, and ends it. `reason` is the metric's label,
+/// and `cause` a text that all reports contain.
+fn check<S: Store>(fault: fn(&S) -> Repair<'_>, reason: &str, events: [&str; 2], cause: &str) {
+    let servers = [(); 3].map(|()| S::start());
+    let urls: Vec<_> = servers.iter().map(S::url).collect();
+    drop(client(&urls).init_blocking().unwrap());
+    let observers = Observers::start(urls, servers[0].address());
+
+    let repair = fault(&servers[0]);
+    observers.agree_on_fault(reason, events[0], cause);
+
+    repair();
+    observers.agree_on_return(events);
 }
 
-states! {
-    #[ignore = "second tier: waits for a quarantine"]
-    dead_redis: redis, kill_redis, "unreachable", DOWN, "connection";
-    hung_redis: redis, pause_redis, "unreachable", DOWN, "no reply";
-    full_redis: redis, |server| set(server, "maxmemory", "1", "0"), "read_only", REFUSES, "maxmemory";
-    #[ignore = "second tier: a variant that needs much CPU time"]
-    redis_with_full_disk: redis, break_snapshots, "read_only", REFUSES, "MISCONF";
-    #[ignore = "second tier: a variant that needs much CPU time"]
-    redis_without_replicas: redis, |server| set(server, "min-replicas-to-write", "1", "0"), "read_only", REFUSES, "NOREPLICAS";
-    #[ignore = "second tier: waits for a quarantine"]
-    redis_as_replica: redis, demote, "read_only", REFUSES, "replica";
-    redis_at_connection_limit: redis, crowd_redis, "not_ready", REFUSES, "max number of clients";
-    #[ignore = "second tier: waits for a quarantine"]
-    quarantined_redis: redis, flush_redis, "quarantined", QUARANTINE, "quarantine";
-    #[ignore = "second tier: waits for a quarantine"]
-    foreign_redis: redis, estrange_redis, "foreign", FOREIGN, "fleet";
-    #[ignore = "second tier: waits for a quarantine"]
-    dead_memcached: memcached, kill_memcached, "unreachable", DOWN, "connection";
-    #[ignore = "second tier: a variant that needs much CPU time"]
-    hung_memcached: memcached, pause_memcached, "unreachable", DOWN, "no reply";
-    full_memcached: memcached, fill, "read_only", REFUSES, "no memory left";
-    #[ignore = "second tier: waits for a quarantine"]
-    quarantined_memcached: memcached, flush_memcached, "quarantined", QUARANTINE, "quarantine";
-    #[ignore = "second tier: waits for a quarantine"]
-    foreign_memcached: memcached, estrange_memcached, "foreign", FOREIGN, "fleet";
+// Each check mostly waits for the clients' regular probes, so they run side by side.
+#[test]
+fn all_agree_on_a_hung_or_full_node() {
+    thread::scope(|scope| {
+        scope.spawn(|| check::<RedisServer>(pause, "unreachable", DOWN, "no reply"));
+        scope.spawn(|| check(fill_redis, "read_only", REFUSES, "maxmemory"));
+        scope.spawn(|| check(crowd_redis, "not_ready", REFUSES, "max number of clients"));
+        scope.spawn(|| check(fill_memcached, "read_only", REFUSES, "no memory left"));
+        scope.spawn(check_crowded_memcached);
+    });
+}
+
+#[test]
+#[ignore = "second tier: a variant that needs much CPU time"]
+fn all_agree_on_rarer_faults() {
+    thread::scope(|scope| {
+        scope.spawn(|| check(break_snapshots, "read_only", REFUSES, "MISCONF"));
+        scope.spawn(|| check(require_replica, "read_only", REFUSES, "NOREPLICAS"));
+        scope.spawn(|| check::<MemcachedServer>(pause, "unreachable", DOWN, "no reply"));
+    });
+}
+
+#[test]
+#[ignore = "second tier: waits for a quarantine"]
+fn all_agree_on_a_node_that_loses_its_data() {
+    thread::scope(|scope| {
+        scope.spawn(|| check::<RedisServer>(kill, "unreachable", DOWN, "connection"));
+        scope.spawn(|| check::<MemcachedServer>(kill, "unreachable", DOWN, "connection"));
+        scope.spawn(|| check::<RedisServer>(empty, "quarantined", QUARANTINE, "quarantine"));
+        scope.spawn(|| check::<MemcachedServer>(empty, "quarantined", QUARANTINE, "quarantine"));
+        scope.spawn(|| check::<RedisServer>(estrange, "foreign", FOREIGN, "fleet"));
+        scope.spawn(|| check::<MemcachedServer>(estrange, "foreign", FOREIGN, "fleet"));
+        scope.spawn(|| check(demote, "read_only", REFUSES, "replica"));
+    });
 }
 
 /// A leader and an idle client on three nodes.
@@ -83,7 +89,7 @@ struct Observers {
 fn shows(mut read: impl FnMut() -> String, parts: &[&str]) {
     let has_all = |text: &String| parts.iter().all(|part| text.contains(part));
     let slowly = || {
-        std::thread::sleep(Duration::from_millis(200));
+        thread::sleep(Duration::from_millis(200));
         read()
     };
     let text = poll(LIMIT, slowly, has_all);
@@ -158,12 +164,8 @@ impl Observers {
         shows(|| self.doctor(), &["3 of 3 nodes can grant"]);
         shows(|| self.wait(), &["Some(0)"]);
         if events == REFUSES {
-            assert_eq!(
-                events.map(|event| self.log(event).lines().count()),
-                [1, 1],
-                "{}",
-                self.leader.stderr()
-            );
+            let counts = events.map(|event| self.log(event).lines().count());
+            assert_eq!(counts, [1, 1], "{}", self.leader.stderr());
         }
         assert_eq!(self.leader.stderr().matches("candidate leads").count(), 1);
     }
@@ -174,27 +176,72 @@ fn listed(items: impl Iterator<Item = impl ToString>) -> String {
     format!("{} in all: {}", items.len(), items.join("\n"))
 }
 
-fn redis() -> RedisServer {
-    RedisServer::start().unwrap()
+trait Store: Server {
+    fn start() -> Self;
+    fn url(&self) -> String;
+    fn flush(&self);
 }
 
-fn memcached() -> MemcachedServer {
-    MemcachedServer::options().args(["-M", "-m", "2", "-t", "1", "-c", "40"]).start().unwrap()
+impl Store for RedisServer {
+    fn start() -> Self {
+        Self::start().unwrap()
+    }
+
+    fn url(&self) -> String {
+        self.url()
+    }
+
+    fn flush(&self) {
+        self.command(&["FLUSHALL"]).unwrap();
+    }
 }
 
-fn kill_redis(server: &RedisServer) -> Repair<'_> {
+impl Store for MemcachedServer {
+    fn start() -> Self {
+        Self::options().args(["-M", "-m", "2", "-t", "1", "-c", "40"]).start().unwrap()
+    }
+
+    fn url(&self) -> String {
+        self.url()
+    }
+
+    fn flush(&self) {
+        self.restart().unwrap();
+    }
+}
+
+fn kill(server: &impl Store) -> Repair<'_> {
     server.kill();
-    Box::new(|| server.restart().unwrap())
+    Box::new(|| server.launch().unwrap())
 }
 
-fn pause_redis(server: &RedisServer) -> Repair<'_> {
+fn pause(server: &impl Store) -> Repair<'_> {
     server.pause().unwrap();
     Box::new(|| server.resume().unwrap())
 }
 
-fn set<'a>(server: &'a RedisServer, setting: &'a str, bad: &str, good: &'a str) -> Repair<'a> {
-    server.command(&["CONFIG", "SET", setting, bad]).unwrap();
-    Box::new(move || drop(server.command(&["CONFIG", "SET", setting, good]).unwrap()))
+fn empty(server: &impl Store) -> Repair<'_> {
+    server.flush();
+    Box::new(|| ())
+}
+
+/// Founds a fleet on three other servers, and then replaces the first by this one.
+fn estrange<S: Store>(server: &S) -> Repair<'_> {
+    let others = [(); 3].map(|()| S::start());
+    for list in [others[0].url(), others[1].url(), others[2].url(), server.url()].windows(3) {
+        drop(client(list).init_blocking().unwrap());
+    }
+    Box::new(|| server.flush())
+}
+
+fn fill_redis(server: &RedisServer) -> Repair<'_> {
+    set(server, "maxmemory", "1");
+    Box::new(|| set(server, "maxmemory", "0"))
+}
+
+fn require_replica(server: &RedisServer) -> Repair<'_> {
+    set(server, "min-replicas-to-write", "1");
+    Box::new(|| set(server, "min-replicas-to-write", "0"))
 }
 
 fn break_snapshots(server: &RedisServer) -> Repair<'_> {
@@ -233,35 +280,7 @@ fn crowd_redis(server: &RedisServer) -> Repair<'_> {
     Box::new(move || assert_eq!(ask(&only, "CONFIG SET maxclients 100"), "+OK\r\n"))
 }
 
-fn flush_redis(server: &RedisServer) -> Repair<'_> {
-    server.command(&["FLUSHALL"]).unwrap();
-    Box::new(|| ())
-}
-
-/// Founds a fleet on three servers, and then replaces the first by the fourth.
-fn add_to_other_fleet(urls: &[String; 4]) {
-    for list in urls.windows(3) {
-        drop(client(list).init_blocking().unwrap());
-    }
-}
-
-fn estrange_redis(server: &RedisServer) -> Repair<'_> {
-    let others = [(); 3].map(|()| redis());
-    add_to_other_fleet(&[others[0].url(), others[1].url(), others[2].url(), server.url()]);
-    Box::new(|| flush_redis(server)())
-}
-
-fn kill_memcached(server: &MemcachedServer) -> Repair<'_> {
-    server.kill();
-    Box::new(|| server.restart().unwrap())
-}
-
-fn pause_memcached(server: &MemcachedServer) -> Repair<'_> {
-    server.pause().unwrap();
-    Box::new(|| server.resume().unwrap())
-}
-
-fn fill(server: &MemcachedServer) -> Repair<'_> {
+fn fill_memcached(server: &MemcachedServer) -> Repair<'_> {
     let repeat = |request: fn(u32) -> String| {
         server.talk(&((0..30_000).map(request).collect::<String>() + "mn\r\n"), "MN\r\n").unwrap();
     };
@@ -269,22 +288,9 @@ fn fill(server: &MemcachedServer) -> Repair<'_> {
     Box::new(move || repeat(|n| format!("delete fill{n:05} noreply\r\n")))
 }
 
-fn flush_memcached(server: &MemcachedServer) -> Repair<'_> {
-    server.kill();
-    server.restart().unwrap();
-    Box::new(|| ())
-}
-
-fn estrange_memcached(server: &MemcachedServer) -> Repair<'_> {
-    let others = [(); 3].map(|()| memcached());
-    add_to_other_fleet(&[others[0].url(), others[1].url(), others[2].url(), server.url()]);
-    Box::new(|| flush_memcached(server)())
-}
-
 /// memcached closes no connection at its limit, so only clients that start later are affected.
-#[test]
-fn memcached_at_connection_limit() {
-    let servers = [(); 3].map(|()| memcached());
+fn check_crowded_memcached() {
+    let servers = [(); 3].map(|()| <MemcachedServer as Store>::start());
     let urls: Vec<_> = servers.iter().map(MemcachedServer::url).collect();
     let _admitted = client(&urls).init_blocking().unwrap();
     let connections = std::iter::repeat_with(|| TcpStream::connect(servers[0].address()).unwrap());

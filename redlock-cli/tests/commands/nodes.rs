@@ -12,7 +12,9 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, BuildError, LocksBuilder};
 use redlock_testkit::support::LIMIT;
 
-use crate::support::{Finished, Process, SHORT_TTL, eventually, finish, hidden, quick, set_scan};
+use crate::support::{
+    Finished, Process, SHORT_TTL, Sandbox, eventually, finish, hidden, markers, quick, set_scan,
+};
 
 /// Servers of which the first `nodes` are a fleet, and the others are spare.
 fn start(nodes: usize, spare: usize) -> RedisFleet {
@@ -37,12 +39,6 @@ fn command(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> 
 
 fn run(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Finished {
     finish(command(fleet, nodes, number, words))
-}
-
-fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
-    let marker =
-        |server: &RedisServer| server.command(&["GET", "#redlock:marker"]).unwrap().text().map(str::to_owned);
-    fleet.iter().map(marker).collect()
 }
 
 #[test]
@@ -117,28 +113,6 @@ fn one_node_grows_to_two_without_a_wait() {
 }
 
 #[test]
-fn a_period_outlives_every_node_that_stored_it() {
-    let fleet = start(1, 1);
-    let job = |locks: LocksBuilder| {
-        let locks = locks.build_blocking().unwrap();
-        locks.lock("job").once_per(Duration::from_secs(3_600)).wait_at_most(LIMIT).acquire()?.finish();
-        Ok(())
-    };
-    job(client(&fleet, [0], 0)).unwrap();
-    let add = ["add", &fleet.server(1).url(), "--yes"];
-    set_scan(&fleet, false);
-    run(&fleet, &[0], 0, &add).exits(75);
-    run(&fleet, &[0], 0, &add).exits(0).prints("If you use --once-per").prints("+scan");
-    set_scan(&fleet, true);
-    run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
-    let remove = ["remove", &fleet.server(0).address(), "--yes"];
-    run(&fleet, &[0, 1], 1, &remove).exits(75);
-    fleet.server(0).kill();
-    run(&fleet, &[0, 1], 1, &remove).exits(0);
-    assert!(matches!(job(client(&fleet, [1], 2)), Err(AcquireError::NotDue(_))));
-}
-
-#[test]
 fn a_dead_node_of_two_is_replaced() {
     let fleet = start(2, 1);
     fleet.server(0).kill();
@@ -148,7 +122,12 @@ fn a_dead_node_of_two_is_replaced() {
         (75, "nodeSet = 2", &[1, 2], 2),
         (0, "Node set 2 is in force", &[1, 2], 2),
     ] {
-        run(&fleet, &[0, 1], 0, &replace).exits(code).prints(message);
+        let ran = run(&fleet, &[0, 1], 0, &replace).exits(code).prints(message);
+        assert_eq!(
+            ran.stdout.matches("nodeSet = ").count(),
+            usize::from(code == 75),
+            "only the next list: {ran}"
+        );
         let client = client(&fleet, nodes.iter().copied(), number).build_blocking().unwrap();
         drop(client.lock("a").wait_at_most(LIMIT).acquire().unwrap());
     }
@@ -174,38 +153,22 @@ fn invalid_change_is_refused_without_effect() {
     let fleet = start(3, 2);
     let [first, spare] = [fleet.server(0).address(), fleet.server(3).url()];
     let before = fleet.all_keys().unwrap();
-    let directory = tempfile::tempdir().unwrap();
-    let unguarded = format!("file://{}", directory.path().display());
+    let change =
+        |nodes: &[usize], number, words: &[&str]| run(&fleet, nodes, number, &[words, &["--yes"]].concat());
+    let all = &[0, 1, 2];
 
-    for (nodes, number, words, code, message) in [
-        (&[0, 1, 2][..], 0, &["remove", &first][..], 64, "--yes"),
-        (&[0, 1, 2], 0, &["add", &first, "--yes"], 78, "is already one of the nodes"),
-        (
-            &[0, 1, 2],
-            0,
-            &["remove", &spare, "--yes"],
-            78,
-            "is not one of the nodes; `redlock nodes status` lists them",
-        ),
-        (&[0, 1, 2], 3, &["remove", &first, "--yes"], 78, "the nodes have node set 0"),
-        (
-            &[3, 4],
-            0,
-            &["remove", &spare, "--yes"],
-            78,
-            "or they have restarted empty; stop all clients first",
-        ),
-        (&[0, 1, 2], 0, &["add", &unguarded, "--yes"], 78, "has no restart guard"),
-        (&[0], 0, &["replace", &first, &spare, "--yes"], 78, "is the only node"),
-    ] {
-        run(&fleet, nodes, number, words).exits(code).reports(message);
-    }
+    run(&fleet, all, 0, &["remove", &first]).exits(64).reports("--yes");
+    change(all, 0, &["add", &first]).exits(78).reports("is already one of the nodes");
+    change(all, 0, &["remove", &spare]).exits(78).reports("`redlock nodes status` lists them");
+    change(all, 3, &["remove", &first]).exits(78).reports("the nodes have node set 0");
+    change(&[3, 4], 0, &["remove", &spare]).exits(78).reports("restarted empty; stop all clients first");
+    change(all, 0, &["add", &Sandbox::new().nodes()]).exits(78).reports("has no restart guard");
+    change(&[0], 0, &["replace", &first, &spare]).exits(78).reports("is the only node");
     assert_eq!(fleet.all_keys().unwrap(), before);
 
     drop(client(&fleet, [3, 4], 0).init_blocking().unwrap());
-    let in_use = run(&fleet, &[0, 1, 2], 0, &["add", &spare, "--yes"]);
-    in_use.exits(78).reports("is in use as a node of another set");
+    change(all, 0, &["add", &spare]).exits(78).reports("is in use as a node of another set");
 
     fleet.iter().skip(1).take(2).for_each(|server| server.kill());
-    run(&fleet, &[0, 1, 2], 0, &["remove", &first, "--yes"]).exits(69).reports("too few nodes are ready");
+    change(all, 0, &["remove", &first]).exits(69).reports("too few nodes are ready");
 }

@@ -6,13 +6,11 @@ use std::fs;
 use redlock_testkit::child::state;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{Process, Sandbox, eventually};
+use crate::support::{Process, Sandbox, eventually, holding};
 
 /// A `redlock run` that has the lock `a` until its stdin is closed.
 pub(crate) fn hold(sandbox: &Sandbox) -> Process {
-    let mut holder = Process::start(sandbox.run(&["a", "sh", "-c", "echo held; read go; exit 0"]));
-    assert_eq!(holder.line(), "held");
-    holder
+    holding(sandbox.run(&[]))
 }
 
 pub(crate) fn send(pid: i32, signal: Signal) {

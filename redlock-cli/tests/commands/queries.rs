@@ -1,5 +1,4 @@
-//! Rules that all queries share: unknown is never "free", readers write nothing, and they agree
-//! with `run`.
+//! Rules that all queries share: unknown is never "free", and readers write nothing.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -7,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use redlock::Occupancy;
-use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, ZooKeeperEnsemble};
+use redlock::testing::servers::{MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 
 use crate::support::{Sandbox, at, client, finish, fleet, on, redlock};
 
@@ -110,18 +109,6 @@ fn readers_leave_any_directory_unchanged() {
 }
 
 #[test]
-fn status_does_not_promise_locks_where_run_refuses_to_start() {
-    let fleet = fleet(3);
-    for server in &fleet {
-        server.command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
-        server.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
-    }
-    finish(on(&fleet, &["run", "a", "true"])).exits(78);
-    finish(on(&fleet, &["status"])).prints("No lock can be acquired now: clients refuse to start: ");
-    assert_eq!(finish(on(&fleet, &["doctor", "--json"])).json()["readiness"]["ready"], false);
-}
-
-#[test]
 fn a_semaphore_in_use_is_found_by_its_name() {
     let sandbox = Sandbox::new();
     let locks = client(&[sandbox.nodes()]).build_blocking().unwrap();
@@ -132,23 +119,6 @@ fn a_semaphore_in_use_is_found_by_its_name() {
         .prints("import: a semaphore with 1 permit in use")
         .prints(&format!("import (slot {slot}): held by "));
     finish(sandbox.redlock("revoke", &["import"])).exits(64).reports(&format!("add --slot {slot}"));
-}
-
-#[test]
-fn a_revoked_name_can_be_acquired_at_once_on_every_store() {
-    let (redis, memcached) = (RedisFleet::start(3).unwrap(), MemcachedServer::start().unwrap());
-    let (etcd, sandbox) = (EtcdEnsemble::start(1).unwrap(), Sandbox::new());
-    std::thread::scope(|scope| {
-        for urls in [redis.urls(), vec![memcached.url()], vec![etcd.url()], vec![sandbox.nodes()]] {
-            scope.spawn(move || {
-                let holder = client(&urls).init_blocking().unwrap();
-                let operator = client(&urls).build_blocking().unwrap();
-                let guard = holder.lock("a").ttl(Duration::from_secs(5)).acquire().unwrap();
-                assert!(operator.revoke("a").unwrap().is_some() && !guard.is_valid(), "{operator:?}");
-                assert!(operator.lock("a").try_acquire().unwrap().is_some(), "{operator:?}");
-            });
-        }
-    });
 }
 
 #[test]

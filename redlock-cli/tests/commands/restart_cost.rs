@@ -9,7 +9,7 @@ use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{LIMIT, poll};
 use serde_json::Value;
 
-use crate::support::{Finished, Sandbox, at, config, finish, fleet, on, redlock};
+use crate::support::{Finished, Sandbox, at, config, finish, fleet, on, redlock, with_file};
 
 const DURABLE: &str = "appendonly yes\nappendfsync always\n";
 const ALLOWED: &str = "user ops on >secret ~* +@all\n";
@@ -32,12 +32,8 @@ impl Setup {
         let sandbox = Sandbox::new();
         let file = sandbox.write("redis.conf", settings);
         let server = redis.options().args(["--include", file.to_str().unwrap()]).start().unwrap();
-        let setup = Self {
-            server,
-            file,
-            options: options.iter().map(|&option| option.to_owned()).collect(),
-            sandbox,
-        };
+        let options = options.iter().map(|&option| option.to_owned()).collect();
+        let setup = Self { server, file, options, sandbox };
         finish(at(&[setup.url()], &["init", "--yes", "--allow-eviction", "--max-ttl", "60"])).exits(0);
         setup
     }
@@ -175,12 +171,10 @@ fn missing_permission_for_trust_is_named() {
 
 #[test]
 fn one_node_that_trust_cannot_use_is_an_error() {
-    let setups = [RESTRICTED, ALLOWED, ALLOWED].map(|user| {
-        let sandbox = Sandbox::new();
-        let file = sandbox.write("redis.conf", &format!("{user}{DURABLE}"));
-        (RedisServer::options().args(["--include", file.to_str().unwrap()]).start().unwrap(), sandbox)
-    });
-    let urls = setups.each_ref().map(|(server, _)| format!("redis://ops:secret@{}", server.address()));
+    let start =
+        |user: &str| RedisServer::options().persistent().args(format!("--{user}").split_whitespace()).start();
+    let servers = [RESTRICTED, ALLOWED, ALLOWED].map(|user| start(user).unwrap());
+    let urls = servers.each_ref().map(|server| format!("redis://ops:secret@{}", server.address()));
     let run = |arguments: &[&str]| finish(at(&urls, arguments));
     run(&["init", "--yes"]).exits(0);
     run(&["doctor", "--fail-on", "error"]).exits(0);
@@ -228,9 +222,7 @@ fn fleet_gets_its_own_figures() {
 fn other_stores_and_a_missing_guard_have_their_own_cost() {
     let setup = Setup::new(ALLOWED, &[]);
     let effect = |table: &str| {
-        let file = setup.sandbox.write("etc.toml", table);
-        let ran = finish(redlock(["doctor", "--json", "--config", file.to_str().unwrap()]));
-        ran.json()["restart"]["nodes"][0]["effect"].clone()
+        finish(with_file(table, &["doctor", "--json"])).json()["restart"]["nodes"][0]["effect"].clone()
     };
     let redis = config(&[setup.url()], "maxExpiration = '60s'");
     assert_eq!(effect(&format!("{redis}restartGuard = false")), "lost_locks");

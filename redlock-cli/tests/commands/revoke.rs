@@ -1,15 +1,15 @@
 //! `redlock revoke` on real servers.
 
-use redlock::testing::servers::{RedisFleet, ZooKeeperEnsemble};
+use redlock::testing::servers::RedisFleet;
 
 use crate::processes::is_alive;
-use crate::support::{Process, at, finish, fleet, on, quick};
+use crate::support::{Process, finish, fleet, on, quick, side_by_side};
 
 #[test]
 fn revoked_command_ends_and_the_next_runs() {
     let fleet = fleet(3);
     let script = "trap 'echo told; exit 0' TERM; echo $$; while :; do sleep 0.2; done";
-    let mut stuck = Process::start(on(&fleet, &["run", "nightly", "bash", "-c", script]));
+    let mut stuck = Process::start(on(&fleet, &["run", "--ttl", "6", "nightly", "bash", "-c", script]));
     let pid = stuck.number();
     finish(on(&fleet, &["revoke", "nightly"]))
         .exits(0)
@@ -27,7 +27,8 @@ fn revoked_command_ends_and_the_next_runs() {
 fn stubborn_command_is_killed_before_the_next_runs() {
     let fleet = fleet(3);
     let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
-    let mut deaf = Process::start(on(&fleet, &["run", "--slots", "2", "import", "bash", "-c", script]));
+    let mut deaf =
+        Process::start(on(&fleet, &["run", "--ttl", "6", "--slots", "2", "import", "bash", "-c", script]));
     let pid = deaf.number();
     let slot = [0, 1].into_iter().find(|slot| {
         let ran = finish(on(&fleet, &["revoke", "--slot", &slot.to_string(), "import"])).exits(0);
@@ -39,11 +40,11 @@ fn stubborn_command_is_killed_before_the_next_runs() {
 
 #[test]
 fn advice_to_force_frees_a_long_lock_and_a_long_permit() {
-    let fleet = RedisFleet::start(1).unwrap();
-    let call = |words: &[&[&str]]| quick(&fleet.urls(), &words.concat());
-    finish(call(&[&["init", "--yes"]])).exits(0);
+    side_by_side([(&[][..], &[][..]), (&["--slots", "1"], &["--slot", "0"])], |(slots, slot)| {
+        let fleet = RedisFleet::start(1).unwrap();
+        let call = |words: &[&[&str]]| quick(&fleet.urls(), &words.concat());
+        finish(call(&[&["init", "--yes"]])).exits(0);
 
-    for (slots, slot) in [(&[][..], &[][..]), (&["--slots", "1"], &["--slot", "0"])] {
         let mut holder =
             Process::start(call(&[&["run"], slots, &["a", "sh", "-c", "echo; exec sleep 1000"]]));
         holder.line();
@@ -57,7 +58,7 @@ fn advice_to_force_frees_a_long_lock_and_a_long_permit() {
             .prints("revoked: the lock has ended\n");
         holder.finish().exits(75);
         finish(call(&[&["run", "-w", "30"], slots, &["a", "true"]])).exits(0);
-    }
+    });
 }
 
 #[test]
@@ -67,8 +68,6 @@ fn failed_revocation_is_reported() {
     finish(on(&fleet, &["revoke", "a"]))
         .exits(69)
         .reports("a was not revoked: 2 of the nodes must take part, but too few can");
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    finish(at(&[ensemble.url()], &["revoke", "a"])).exits(78).reports("cannot revoke locks");
 }
 
 #[test]

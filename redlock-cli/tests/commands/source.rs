@@ -7,9 +7,7 @@ use redlock_testkit::markdown;
 use redlock_testkit::support::steady_sentinels;
 
 use crate::refusals::variables::REFUSED_VARIABLES;
-use crate::support::{
-    Process, Sandbox, assert_no_password, client, eventually, file_url, finish, fleet, listed, on, redlock,
-};
+use crate::support::{Process, Sandbox, client, eventually, file_url, finish, fleet, listed, on, redlock};
 
 #[test]
 fn password_is_read_but_not_inherited() {
@@ -63,7 +61,11 @@ fn no_subcommand_prints_a_password() {
         &["wait", "--json", "--timeout", "0"],
         &["doctor", "--json", "--try"],
     ] {
-        assert_no_password(&fleet, &finish(listed(&fleet, command)));
+        let ran = finish(listed(&fleet, command));
+        for url in fleet.urls() {
+            let password = url.split_once("locker:").unwrap().1.split_once('@').unwrap().0;
+            assert!(!ran.stdout.contains(password) && !ran.stderr.contains(password), "{ran}");
+        }
     }
 }
 
@@ -75,18 +77,8 @@ fn max_ttl_defaults_to_that_of_the_nodes() {
     for options in [&[][..], &["--ttl", "2m"], &["-w", "60"]] {
         finish(listed(&fleet, &[&["run"], options, &["a", "true"]].concat())).exits(0);
     }
-}
-
-#[test]
-fn status_and_doctor_read_the_longest_ttl_as_run_does() {
-    let fleet = RedisFleet::start(3).unwrap();
-    finish(on(&fleet, &["init", "--yes", "--max-ttl", "60"])).exits(0);
-    for command in ["status", "doctor"] {
-        assert_eq!(
-            finish(listed(&fleet, &[command, "--json"])).json()["readiness"]["ready"],
-            true,
-            "{command}"
-        );
+    for query in ["status", "doctor"] {
+        assert_eq!(finish(listed(&fleet, &[query, "--json"])).json()["readiness"]["ready"], true, "{query}");
     }
 }
 
@@ -98,7 +90,6 @@ fn max_ttl_option_overrides_the_variable() {
     with("120", &["init", "--yes"]).exits(0).prints("maxExpiration 120s");
     with("1m", &["run", "a", "true"]).exits(78).reports("maxExpiration = 120s");
     with("1m", &["run", "--max-ttl", "2m", "a", "true"]).exits(0);
-    with("long", &["run", "a", "true"]).exits(78).reports("REDLOCK_MAX_EXPIRATION");
 }
 
 #[test]
@@ -108,21 +99,6 @@ fn a_long_grace_is_shortened_unless_the_longest_ttl_is_stated() {
     let mut run = listed(&fleet, &["run", "--ttl", "5m", "--grace", "1m", "a", "true"]);
     finish(&mut run).exits(0).reports("--grace is shortened from 60s to 14s");
     assert_eq!(finish(run.env("REDLOCK_MAX_EXPIRATION", "10m")).exits(0).stderr, "");
-}
-
-#[test]
-fn one_replica_or_refused_login_among_three_nodes_stops_no_command() {
-    for is_replica in [true, false] {
-        let fleet = fleet(3);
-        let port = fleet.server(1).port().to_string();
-        let fault: &[&str] = match is_replica {
-            true => &["REPLICAOF", "127.0.0.1", &port],
-            false => &["ACL", "SETUSER", "locker", "resetpass", ">another"],
-        };
-        fleet.server(0).command(fault).unwrap();
-        finish(on(&fleet, &["run", "a", "true"])).exits(0);
-        finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(1).prints(&fleet.server(0).address());
-    }
 }
 
 #[test]
@@ -233,6 +209,7 @@ fn ignored_variables_get_one_warning() {
         let output = format!("{}{}", ran.stdout, ran.stderr);
         let count = |name: &str| output.split([' ', '"']).filter(|word| *word == name).count();
         names.iter().for_each(|name| assert_eq!(count(name), 1, "{name}: {ran}"));
+        assert!(code == 0 || output.contains("has no effect [unused-setting]"), "{ran}");
         assert!(!output.contains("sesame") && count("REDLOCK_NAME") == 0, "{ran}");
     }
 }

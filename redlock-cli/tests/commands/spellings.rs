@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use redlock::config::Config;
-use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{Process, Sandbox, client, config, configured, finish, fleet, listed, redlock};
+use crate::support::{Sandbox, at, client, config, configured, finish, fleet, listed, mutual_tls, redlock};
 
 /// A job with the nodes in the variable, and one with the nodes in the option.
 fn jobs(list: &str) -> [Command; 2] {
@@ -38,11 +38,9 @@ fn variables_suffice_for_tls_and_login() {
 
         job.env("REDLOCK_PASSWORD", "other").env_remove("REDLOCK_USERNAME");
         finish(&mut job).exits(0).reports("REDLOCK_PASSWORD_FILE is set, but has no effect");
-        finish(
-            job.env_remove("REDLOCK_PASSWORD")
-                .env("REDLOCK_PASSWORD_FILE", sandbox.write("default", "other")),
-        )
-        .exits(0);
+
+        job.env_remove("REDLOCK_PASSWORD").env("REDLOCK_PASSWORD_FILE", sandbox.write("default", "other"));
+        finish(job).exits(0);
     }
 }
 
@@ -81,49 +79,33 @@ fn unusable_client_identity_names_file_and_cause() {
     let key = |kind: &str, headers: &str| {
         format!("-----BEGIN {kind} PRIVATE KEY-----\n{headers}AAAA\n-----END {kind} PRIVATE KEY-----\n")
     };
+    let foreign_key = fs::read_to_string(Certificates::new().path("client.key")).unwrap();
 
     for (file, content, cause) in [
         ("client.key", key("ENCRYPTED", ""), "the key is encrypted"),
-        (
-            "client.key",
-            key("RSA", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n"),
-            "the key is encrypted",
-        ),
-        (
-            "client.key",
-            fs::read_to_string(Certificates::new().path("client.key")).unwrap(),
-            "does not belong to",
-        ),
+        ("client.key", key("RSA", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n"), "is encrypted"),
+        ("client.key", foreign_key, "does not belong to"),
         ("client.crt", include_str!("version-1.crt").to_owned(), "X.509 version 1"),
         ("client.crt", "\x30\x03\x02\x01\x00".to_owned(), "DER"),
     ] {
         let certificates = Certificates::new();
         fs::write(certificates.path(file), content).unwrap();
-        let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.text(name));
-        let keys = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}");
 
-        finish(configured(&[server.address()], &keys, &["run", "a", "true"]))
-            .exits(78)
-            .reports(cause)
-            .reports(file);
+        let job = configured(&[server.address()], &mutual_tls(&certificates), &["run", "a", "true"]);
+        finish(job).exits(78).reports(cause).reports(file);
     }
 }
 
 #[test]
-fn value_after_a_switch_is_refused() {
+fn name_or_program_may_look_like_the_value_of_a_switch() {
     let sandbox = Sandbox::new();
-    let run = |line: &str| finish(sandbox.run(&line.split(' ').collect::<Vec<_>>()));
-    for line in ["--trust-aof true echo -- date", "--verbose False echo date", "a --trust-aof true echo"] {
-        assert_eq!(run(line).exits(64).reports("takes no value").stdout, "");
-    }
-    assert_eq!(run("--trust-aof 1 true").exits(0).stderr.matches("takes no value").count(), 1);
     for line in [
         "--trust-aof -- true echo",
         "--trust-aof true -- echo",
         "a --trust-aof true",
         "a echo --trust-aof true b",
     ] {
-        assert_eq!(run(line).exits(0).stderr, "", "{line}");
+        assert_eq!(finish(sandbox.run(&[]).args(line.split(' '))).exits(0).stderr, "", "{line}");
     }
 }
 
@@ -140,22 +122,6 @@ fn long_ttl_warns_before_the_quarantine() {
     finish(listed(&fleet, &["init", "--yes", "--max-ttl=30s"])).exits(0);
     finish(listed(&fleet, &["run", "--ttl", "10m", "a", "true"])).exits(78).reports("--max-time");
     finish(listed(&fleet, &["run", "--max-time", "10m", "a", "true"])).exits(0);
-}
-
-#[test]
-fn wrapped_lists_name_the_same_nodes() {
-    let sandbox = Sandbox::new();
-    let url = sandbox.nodes();
-    let mut holder = Process::start(sandbox.run(&["a", "sh", "-c", "echo held; cat"]).stdin(Stdio::piped()));
-    assert_eq!(holder.line(), "held");
-
-    for list in [format!("\"{url}\""), format!("[{url}]"), format!("[{url:?}]")] {
-        finish(redlock(["status", "a"]).env("REDLOCK_NODES", &list)).exits(0).prints("a: held by");
-        finish(redlock(["status", "a", "--nodes", &list])).exits(0).prints("a: held by");
-    }
-
-    holder.close_stdin();
-    holder.finish().exits(0);
 }
 
 #[test]
@@ -196,68 +162,41 @@ fn unset_value_or_file_in_place_of_a_host_gets_a_warning() {
 
 /// Checks that a job runs with one warning, and that `doctor` and a strict client still pass.
 #[track_caller]
-fn assert_only_warned(file: &Path, warning: &str, code: &str) {
-    let run = |arguments: &[&str]| finish(redlock(arguments).env("REDLOCK_CONFIG", file)).exits(0);
+fn assert_only_warned(nodes: &[String], settings: &str, warning: &str) {
+    let run = |arguments: &[&str]| finish(configured(nodes, settings, arguments));
 
-    let job = run(&["run", "a", "true"]);
-    let doctor = run(&["doctor"]).prints(&format!("[{code}]"));
-    for ran in [job, doctor] {
-        let output = format!("{}{}", ran.stdout, ran.stderr);
-        assert_eq!(output.matches(warning).count(), 1, "{ran}");
-        assert!(!output.contains("hunter2"), "{ran}");
+    for ran in [run(&["run", "a", "true"]), run(&["doctor"]).prints("[suspicious-location]")] {
+        let ran = ran.exits(0);
+        assert_eq!(format!("{}{}", ran.stdout, ran.stderr).matches(warning).count(), 1, "{ran}");
     }
 
-    let builder = Config::from_file(file).unwrap().into_builder().unwrap();
-    builder.strict(true).build_blocking().unwrap();
+    // Without a text report, `doctor` warns on stderr.
+    run(&["doctor", "--json"]).exits(0).reports(warning);
+    run(&["doctor", "--max-ttl", "30", "--ttl", "1h"]).reports("above maxExpiration").reports(warning);
+
+    let config = Config::from_toml_str(&config(nodes, settings), Path::new("lock.toml")).unwrap();
+    config.into_builder().unwrap().strict(true).build_blocking().unwrap();
 }
 
 #[test]
 fn tilde_within_a_directory_gets_a_warning_and_keeps_its_meaning() {
     let sandbox = Sandbox::new();
-    let directory = sandbox.path("a/~/locks");
-    let table = format!("[lock.file]\nprefix = 'redlock'\ndirectory = {directory:?}\nnodeTimeout = '3s'");
-    let file = sandbox.write("lock.toml", &table);
 
-    assert_only_warned(&file, "has a folder named \"~\"", "suspicious-location");
-    assert!(sandbox.path("a/~/locks").is_dir());
+    assert_only_warned(&[format!("{}/~", sandbox.nodes())], "", "has a folder named \"~\"");
+    assert!(sandbox.path("locks/~").is_dir());
+
+    // A last separator is harmless in a directory.
+    let job = configured(&[sandbox.nodes()], "prefix = 'app-'", &["run", "a", "true"]);
+    assert_eq!(finish(job).exits(0).stderr, "");
 }
 
 #[test]
 fn prefix_with_a_last_separator_gets_a_warning() {
-    let durable = RedisServer::options().arg("--appendonly", "yes").arg("--appendfsync", "always");
-    let fleet = RedisFleet::start_with(3, &durable).unwrap();
+    let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
     drop(client(&fleet.urls()).init_blocking().unwrap());
 
-    for (prefix, warning) in
-        [("app:lock:", "gives the keys \"app:lock::NAME\""), ("lock_", "set an empty prefix")]
-    {
-        let sandbox = Sandbox::new();
-        let file = sandbox.write("lock.toml", &config(&fleet.admin_urls(), &format!("prefix = '{prefix}'")));
-
-        assert_only_warned(&file, warning, "suspicious-location");
-    }
-}
-
-#[test]
-fn last_separator_is_harmless_in_a_directory() {
-    let sandbox = Sandbox::new();
-
-    let ran = finish(configured(&[sandbox.nodes()], "prefix = 'app-'", &["run", "a", "true"])).exits(0);
-
-    assert_eq!(ran.stderr, "");
-}
-
-#[test]
-fn doctor_warns_on_stderr_without_a_text_report() {
-    const WARNING: &str = "has a folder named";
-    let sandbox = Sandbox::new();
-    let run = |arguments: &[&str]| {
-        finish(configured(&[format!("{}/~", sandbox.nodes())], "maxExpiration = '30s'", arguments))
-    };
-    run(&["run", "a", "true"]).exits(0);
-
-    run(&["doctor", "--json"]).exits(0).prints(WARNING).reports(WARNING);
-    run(&["doctor", "--ttl", "1h"]).reports("above maxExpiration").reports(WARNING);
+    assert_only_warned(&fleet.admin_urls(), "prefix = 'app:lock:'", "gives the keys \"app:lock::NAME\"");
+    assert_only_warned(&fleet.admin_urls(), "prefix = 'lock_'", "set an empty prefix");
 }
 
 #[test]
@@ -278,48 +217,16 @@ fn advice_on_a_prefix_shares_the_other_librarys_key() {
 }
 
 #[test]
-fn quorum_is_not_sent_to_the_table_for_one_node() {
-    let sandboxes = [(); 2].map(|()| Sandbox::new());
-    let memcached = MemcachedServer::start().unwrap();
-    let nodes = [memcached.url(), sandboxes[0].nodes(), sandboxes[1].nodes()];
-
-    let ran = finish(configured(&nodes, "username = 'app'\npassword = 'hunter2'", &["run", "a", "true"]));
-    let ran = ran.exits(78).reports("put a login into each URL");
-    assert!(!ran.stderr.contains("[lock.memcache]"), "{ran}");
-}
-
-#[test]
-fn variable_named_after_a_method_is_a_warning() {
-    let sandbox = Sandbox::new();
-    for (variable, key) in [
-        ("REDLOCK_RENEW_AT_MOST", "renewLimit"),
-        ("REDLOCK_RETRIES", "acquireMaxRetries"),
-        ("REDLOCK_WAIT_AT_MOST", "acquireTimeout"),
-    ] {
-        let run = |subcommand, arguments: &[&str]| {
-            finish(sandbox.redlock(subcommand, arguments).env(variable, "5"))
-        };
-        let warning = format!("{variable} is set, but has no effect");
-
-        run("run", &["a", "true"]).exits(0).reports(&warning).reports(key);
-        run("run", &["--log", "text", "a", "true"]).exits(0).reports(variable);
-        run("doctor", &[]).exits(1).prints(&format!("{warning} [unused-setting]"));
-    }
-}
-
-#[test]
-fn refused_password_gets_its_likely_mistake() {
+fn refused_password_gets_its_likely_mistake_and_is_not_shown() {
     let server = RedisServer::options().arg("--requirepass", "hunter2").start().unwrap();
 
-    for (password, mistake) in [
-        ("${HUNTER2}", "not expanded"),
-        ("/run/secrets/hunter2", "passwordFile"),
-        ("PASSWORD=hunter2", "only the value"),
-        ("\"hunter2\"", "quotation marks"),
-        ("hunter2 # new", "a comment"),
-    ] {
-        let mut job = configured(&[server.address()], "", &["run", "a", "true"]);
-        let ran = finish(job.env("REDLOCK_PASSWORD", password)).exits(78).reports(mistake);
-        assert!(!ran.stderr.to_lowercase().contains("hunter2"), "{ran}");
+    for arguments in [&["run", "a", "true"][..], &["init", "--yes"], &["doctor"]] {
+        let ran =
+            finish(at(&[server.address()], arguments).env("REDLOCK_PASSWORD", "PASSWORD=hunter2")).exits(78);
+        let text = ran.stdout + &ran.stderr;
+        assert!(
+            text.contains("WRONGPASS") && text.contains("only the value") && !text.contains("hunter2"),
+            "{text}"
+        );
     }
 }

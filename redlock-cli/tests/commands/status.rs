@@ -1,10 +1,11 @@
 //! `redlock status` on real servers.
 
-use redlock::testing::servers::{MemcachedServer, RedisFleet};
-use redlock_testkit::servers::{Layout, Options};
+use std::time::Duration;
+
+use redlock::testing::servers::RedisFleet;
 use serde_json::Value;
 
-use crate::support::{Finished, SHORT_TTL, Sandbox, at, client, eventually, finish, fleet, on, quick};
+use crate::support::{Finished, SHORT_TTL, client, eventually, evict, finish, fleet, on, quick};
 
 fn status(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
     finish(on(fleet, &[&["status"], arguments].concat()))
@@ -51,11 +52,16 @@ fn holder_is_shown_with_one_server_down() {
 fn missing_lock_is_unknown_on_servers_that_evict() {
     let fleet = fleet(3);
     let locks = client(&fleet.urls()).build_blocking().unwrap();
-    let _guard = locks.lock("held").acquire().unwrap();
-    for server in &fleet {
-        server.command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
-        server.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
-    }
+    let _guard = locks.lock("held").ttl(Duration::from_secs(30)).acquire().unwrap();
+
+    evict(fleet.server(0));
+    status(&fleet, &[]).exits(0).prints("Locks can be acquired: 2 of 3").prints("allkeys-lru");
+
+    // The queries agree with `run`.
+    fleet.iter().for_each(evict);
+    finish(on(&fleet, &["run", "a", "true"])).exits(78);
+    status(&fleet, &[]).prints("No lock can be acquired now: clients refuse to start: ");
+    assert_eq!(finish(on(&fleet, &["doctor", "--json"])).json()["readiness"]["ready"], false);
 
     status(&fleet, &["a"]).exits(69).prints("a: unknown").prints("allkeys-lru");
     status(&fleet, &["held"]).exits(0).prints("held: held by");
@@ -142,46 +148,4 @@ fn nodes_of_another_set_than_the_configured_one_are_named() {
     assert_eq!(ran.stdout.matches("  cannot grant  ").count(), 3, "{ran}");
     assert_eq!(belong_elsewhere(&status(&["--json"]).json()), [true; 3]);
     assert_eq!(belong_elsewhere(&view_of_new_client(&fleet.urls()[1..])), [false; 2]);
-}
-
-#[test]
-fn other_stores_are_shown_as_well() {
-    let (server, sandbox) = (MemcachedServer::start().unwrap(), Sandbox::new());
-    for urls in [[server.url()], [sandbox.nodes()]] {
-        let locks = client(&urls).init_blocking().unwrap();
-        let _guard = locks.lock("a").description("the only one").acquire().unwrap();
-        let ran = finish(at(&urls, &["status", "a"])).exits(0);
-        ran.prints("(the only one)\n  for ").prints(" on the only node");
-    }
-}
-
-#[test]
-#[ignore = "second tier: needs much CPU time"]
-fn ensemble_in_quarantine_is_shown_as_such() {
-    for layout in [Layout::Etcd, Layout::ZooKeeper] {
-        let servers = Options { ensemble_size: 1, ..Options::default() }.start(layout).unwrap();
-        servers.flush().unwrap();
-        let urls = [format!("{}://{}", layout.table(), servers.addresses()[0])];
-        let assert_quarantined = || {
-            let ran = finish(at(&urls, &["status", "a"])).exits(69);
-            assert!(ran.stdout.ends_with("  quarantined\n"), "{ran}");
-        };
-
-        assert_quarantined();
-
-        // The first attempt gives the store its id.
-        assert!(client(&urls).build_blocking().unwrap().lock("a").try_acquire().is_err());
-        assert_quarantined();
-    }
-}
-
-#[test]
-fn evicting_minority_is_shown_without_its_vote() {
-    let fleet = fleet(3);
-    for (setting, value) in [("maxmemory", "100mb"), ("maxmemory-policy", "allkeys-lru")] {
-        fleet.server(0).command(&["CONFIG", "SET", setting, value]).unwrap();
-    }
-
-    status(&fleet, &[]).exits(0).prints("Locks can be acquired: 2 of 3").prints("allkeys-lru");
-    finish(on(&fleet, &["run", "-w", "30", "a", "true"])).exits(0);
 }

@@ -2,18 +2,21 @@
 //! servers.
 
 use std::ffi::{OsStr, OsString};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use std::{fs, thread};
 
+use redlock::LocksBuilder;
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock::{Locks, LocksBuilder};
 use redlock_testkit::child::path_with;
 pub(crate) use redlock_testkit::child::{Finished, Process, finish};
 use redlock_testkit::clock_shim;
-use redlock_testkit::servers::directory_on_disk;
+use redlock_testkit::servers::{Layout, directory_on_disk};
 pub(crate) use redlock_testkit::support::eventually;
-use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
+use redlock_testkit::support::{CONNECT_TIMEOUT, Certificates, NODE_TIMEOUT, patient};
+use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
 /// The longest TTL in tests that wait for a quarantine. It also limits the node timeout, so it must
@@ -37,17 +40,38 @@ pub(crate) fn path() -> OsString {
     path_with(env!("CARGO_BIN_EXE_redlock"))
 }
 
+/// The keys for timeouts that outlast a stall of the machine.
+pub(crate) fn timeouts() -> String {
+    format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'")
+}
+
 /// The text of a configuration file with these nodes, generous timeouts, and more settings.
 pub(crate) fn config(urls: &[String], settings: &str) -> String {
-    let timeouts = format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'");
-    format!("[lock.redlock]\nnodes = {urls:?}\n{timeouts}\n{settings}\n")
+    format!("[lock.redlock]\nnodes = {urls:?}\n{}\n{settings}\n", timeouts())
+}
+
+/// The binary with this text in its configuration file.
+pub(crate) fn with_file(text: &str, arguments: &[&str]) -> Command {
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_CONFIG", file_with(text));
+    command
 }
 
 /// The binary with a file of [`config`]. No option or variable sets the timeouts.
 pub(crate) fn configured(urls: &[String], settings: &str, arguments: &[&str]) -> Command {
-    let mut command = redlock(arguments);
-    command.env("REDLOCK_CONFIG", file_with(&config(urls, settings)));
-    command
+    with_file(&config(urls, settings), arguments)
+}
+
+/// As [`configured`], with a store's own table instead of a list of URLs.
+pub(crate) fn with_table(layout: Layout, addrs: &[String], settings: &str, arguments: &[&str]) -> Command {
+    let table = layout.configuration(addrs);
+    with_file(&format!("{table}prefix = 'redlock'\n{}\n{settings}\n", timeouts()), arguments)
+}
+
+/// The keys with which a client trusts these certificates, and shows its own.
+pub(crate) fn mutual_tls(certificates: &Certificates) -> String {
+    let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
+    format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}")
 }
 
 fn file_with(text: &str) -> PathBuf {
@@ -56,7 +80,7 @@ fn file_with(text: &str) -> PathBuf {
         static FILES: TempDir = tempfile::tempdir().unwrap();
     }
     let (_, file) = FILES.with(|files| NamedTempFile::new_in(files)).unwrap().keep().unwrap();
-    std::fs::write(&file, text).unwrap();
+    fs::write(&file, text).unwrap();
     file
 }
 
@@ -109,7 +133,7 @@ pub(crate) fn with_password_apart(mut command: Command, arguments: &[&str]) -> C
 
 /// A client in this process, with the settings of [`at`].
 pub(crate) fn client(urls: &[String]) -> LocksBuilder {
-    Locks::builder().nodes(urls).node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)
+    patient().nodes(urls)
 }
 
 /// A command that another program starts, such as `unshare`.
@@ -148,8 +172,12 @@ impl Sandbox {
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
-        std::fs::write(self.path(name), text).unwrap();
+        fs::write(self.path(name), text).unwrap();
         self.path(name)
+    }
+
+    pub(crate) fn write_program(&self, name: &str, text: &str) {
+        fs::set_permissions(self.write(name, text), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
     pub(crate) fn nodes(&self) -> String {
@@ -181,6 +209,43 @@ pub(crate) fn fleet(count: usize) -> RedisFleet {
     fleet
 }
 
+/// Completes a `redlock run` or `elect`, which then holds the lock `a` until its stdin is closed.
+pub(crate) fn holding(mut run: Command) -> Process {
+    let mut holder = Process::start(run.args(["a", "sh", "-c", "echo held; read go; exit 0"]));
+    assert_eq!(holder.line(), "held");
+    holder
+}
+
+pub(crate) fn set(server: &RedisServer, name: &str, value: &str) {
+    server.command(&["CONFIG", "SET", name, value]).unwrap();
+}
+
+/// Lets a server evict any key, which makes it unfit for locks.
+pub(crate) fn evict(server: &RedisServer) {
+    set(server, "maxmemory", "100mb");
+    set(server, "maxmemory-policy", "allkeys-lru");
+}
+
+pub(crate) fn info(server: &RedisServer) -> String {
+    server.command(&["INFO"]).unwrap().text().unwrap().to_owned()
+}
+
+pub(crate) fn info_number(server: &RedisServer, name: &str) -> u64 {
+    let info = info(server);
+    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.unwrap().parse().unwrap()
+}
+
+pub(crate) fn has_key(server: &RedisServer, key: &str) -> bool {
+    server.command(&["EXISTS", key]).unwrap().integer() == Some(1)
+}
+
+/// The value of each server's marker.
+pub(crate) fn markers(fleet: &RedisFleet) -> Vec<Option<String>> {
+    let replies = fleet.iter().map(|server| server.command(&["GET", "#redlock:marker"]).unwrap());
+    replies.map(|reply| reply.text().map(str::to_owned)).collect()
+}
+
 /// Grants or revokes the permission to list keys, which the user of a test server has at first.
 pub(crate) fn set_scan<'a>(servers: impl IntoIterator<Item = &'a RedisServer>, is_allowed: bool) {
     for server in servers {
@@ -210,11 +275,16 @@ pub(crate) fn with_normal_clocks<T>(fleet: &RedisFleet, action: impl FnOnce() ->
     result
 }
 
-/// Fails if a text contains the password of a node.
-#[track_caller]
-pub(crate) fn assert_no_password(fleet: &RedisFleet, ran: &Finished) {
-    for url in fleet.urls() {
-        let password = url.split_once("locker:").unwrap().1.split_once('@').unwrap().0;
-        assert!(!ran.stdout.contains(password) && !ran.stderr.contains(password), "{ran}");
-    }
+/// The findings of `doctor --json`.
+pub(crate) fn findings(doctor: &Finished) -> Vec<Value> {
+    doctor.json()["findings"].as_array().unwrap().clone()
+}
+
+/// Checks all cases at once, which saves time if they mostly wait.
+pub(crate) fn side_by_side<T: Send>(cases: impl IntoIterator<Item = T>, check: impl Fn(T) + Sync) {
+    thread::scope(|scope| {
+        for case in cases {
+            scope.spawn(|| check(case));
+        }
+    });
 }

@@ -4,8 +4,12 @@ mod runbook;
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 use rustix::process::Signal;
+use serde_json::Value;
 
-use crate::support::{Process, Sandbox, at, client, eventually, finish, fleet, listed, on, quick, unguarded};
+use crate::support::{
+    Process, Sandbox, at, client, eventually, finish, fleet, has_key, listed, on, quick, side_by_side,
+    unguarded,
+};
 use crate::terminal::Terminal;
 
 fn quick_fleet(count: usize) -> RedisFleet {
@@ -15,18 +19,13 @@ fn quick_fleet(count: usize) -> RedisFleet {
 }
 
 fn has_marker(server: &RedisServer) -> bool {
-    server.command(&["EXISTS", "#redlock:marker"]).unwrap().integer() == Some(1)
+    has_key(server, "#redlock:marker")
 }
 
-/// The states of a quick fleet by `redlock status`, which changes nothing.
-fn states(fleet: &RedisFleet) -> Vec<String> {
-    let status = finish(quick(&fleet.urls(), &["status", "--json"])).json();
-    status["nodes"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|node| node["state"].as_str().unwrap().to_owned())
-        .collect()
+/// The states of quick nodes by `redlock status`, which changes nothing.
+fn states(urls: &[String]) -> Vec<Value> {
+    let status = finish(quick(urls, &["status", "--json"])).json();
+    status["nodes"].as_array().unwrap().iter().map(|node| node["state"].clone()).collect()
 }
 
 #[test]
@@ -41,19 +40,27 @@ fn ready_nodes_end_the_wait_quietly() {
 fn starts_and_ends_a_quarantine_without_clients() {
     let fleet = quick_fleet(3);
     fleet.server(1).restart().unwrap();
-    assert_eq!(states(&fleet), ["admitted", "new", "admitted"]);
+    assert_eq!(states(&fleet.urls()), ["admitted", "new", "admitted"]);
     // The other nodes supply maxExpiration.
     let ran = finish(listed(&fleet, &["wait", "--json"])).exits(0);
     assert!(ran.json()["waited_ms"].as_u64().unwrap() >= 4_000 && !ran.stderr.contains('\u{1b}'), "{ran}");
-    assert_eq!(states(&fleet), ["admitted"; 3]);
+    assert_eq!(states(&fleet.urls()), ["admitted"; 3]);
+}
+
+/// Checks that `wait` takes new nodes through their quarantine.
+pub(crate) fn assert_wait_admits(urls: &[String]) {
+    let ran = finish(quick(urls, &["wait", "--json"])).exits(0).reports("in quarantine");
+
+    assert!(ran.json()["waited_ms"].as_u64().unwrap() >= 4_000, "{ran}");
+    assert_eq!(states(urls), vec!["admitted"; urls.len()]);
+    finish(quick(urls, &["run", "-n", "job", "true"])).exits(0);
 }
 
 #[test]
-fn new_fleet_is_admitted_after_a_quarantine() {
-    let fleet = RedisFleet::start(3).unwrap();
-    let result = finish(quick(&fleet.urls(), &["wait", "--json"])).exits(0).json();
-    assert!(result["waited_ms"].as_u64().unwrap() >= 4_000, "{result}");
-    assert_eq!(states(&fleet), ["admitted"; 3]);
+fn new_nodes_are_admitted_after_a_quarantine() {
+    let (redis, memcached) = (RedisFleet::start(3).unwrap(), MemcachedServer::start().unwrap());
+
+    side_by_side([redis.urls(), vec![memcached.url()]], |urls| assert_wait_admits(&urls));
 }
 
 #[test]
@@ -87,11 +94,11 @@ fn second_restart_begins_the_wait_again() {
     fleet.server(0).kill();
     fleet.server(1).restart().unwrap();
     let waiting = Process::start(quick(&fleet.urls(), &["wait"]));
-    eventually("the restarted node is admitted", || states(&fleet)[1] == "admitted");
+    eventually("the restarted node is admitted", || states(&fleet.urls())[1] == "admitted");
     fleet.server(1).restart().unwrap();
     fleet.server(0).restart().unwrap();
     waiting.finish().exits(0);
-    assert_eq!(states(&fleet), ["admitted"; 3]);
+    assert_eq!(states(&fleet.urls()), ["admitted"; 3]);
 }
 
 #[test]
@@ -108,7 +115,7 @@ fn max_expiration_is_read_from_nodes_that_come_later() {
     terminal.shows("refuses connections");
     fleet.iter().for_each(|server| server.restart().unwrap());
     assert_eq!(waiting.wait().code(), Some(0), "{}", terminal.output());
-    assert_eq!(states(&fleet), ["admitted"; 3]);
+    assert_eq!(states(&fleet.urls()), ["admitted"; 3]);
     let lines = terminal.finish().lines();
     assert!(
         lines.len() == 2 && lines[0].starts_with("Every node can grant: 3 of 3"),
@@ -216,18 +223,8 @@ fn missing_guard_is_reported() {
     wait(&["--timeout", "0"]).exits(69);
 }
 
-#[test]
-#[cfg(feature = "memcached")]
-fn memcached_is_admitted_after_a_quarantine() {
-    let server = redlock::testing::servers::MemcachedServer::start().unwrap();
-    let nodes = [server.url()];
-    let result = finish(quick(&nodes, &["wait", "--json"])).exits(0).json();
-    assert!(result["waited_ms"].as_u64().unwrap() >= 4_000, "{result}");
-    assert_eq!(finish(quick(&nodes, &["status", "--json"])).json()["nodes"][0]["state"], "admitted");
-}
-
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
-fn assert_waits_for_member(url: &str, address: &str) {
+pub(crate) fn assert_waits_for_member(url: &str, address: &str) {
     eventually("the other members serve", || {
         let ran = finish(at(&[url.to_owned()], &["wait", "--json", "--timeout", "0"])).exits(69);
         ran.json()["nodes"][0]["state"] == "degraded"
@@ -243,19 +240,5 @@ fn waits_for_every_etcd_member() {
     member.kill();
     assert_waits_for_member(&ensemble.url(), &member.address());
     member.restart().unwrap();
-    finish(at(&[ensemble.url()], &["wait"])).exits(0);
-}
-
-#[test]
-#[cfg(feature = "zookeeper")]
-fn waits_for_every_zookeeper_member() {
-    // The port of a dead server stands for a second member, because Java starts slowly.
-    let (ensemble, dead) =
-        (redlock::testing::servers::ZooKeeperEnsemble::start(1).unwrap(), RedisServer::start().unwrap());
-    dead.kill();
-    assert_waits_for_member(
-        &format!("zookeeper://{},{}", ensemble.member(0).address(), dead.address()),
-        &dead.address(),
-    );
     finish(at(&[ensemble.url()], &["wait"])).exits(0);
 }

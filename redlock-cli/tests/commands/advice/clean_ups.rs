@@ -9,7 +9,7 @@ use crate::support::{Process, Sandbox, fleet, on};
 fn kill_in_an_outage_names_the_grace() {
     let fleet = fleet(1);
     let script = "trap '' TERM; echo $$; exec sleep 1000";
-    let mut job = Process::start(on(&fleet, &["run", "a", "sh", "-c", script]));
+    let mut job = Process::start(on(&fleet, &["run", "--ttl", "6", "a", "sh", "-c", script]));
     let pids = [job.number(), keeper(job.pid())];
 
     // On a busy machine the front may kill first, with another message. It gives the keeper at most

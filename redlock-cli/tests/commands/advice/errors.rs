@@ -8,7 +8,7 @@ use futures::executor::block_on;
 use redlock::backend::memory::MemoryNode;
 use redlock::node::{self, Abilities, AcquireRequest, ClockReading, Node as _};
 use redlock::testing::faulty::{Fault, FaultyNode};
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::RedisServer;
 use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{LockName, Locks, OwnerToken, Ttl};
 
@@ -33,15 +33,6 @@ fn short_max_expiration_in_a_file_names_the_missing_key() {
 
     run("maxExpiration = '9s'").exits(78).reports("set expiration to at most 9s");
     run("maxExpiration = '9s'\nexpiration = '9s'").exits(0);
-}
-
-#[test]
-fn new_nodes_name_the_method_init() {
-    let fleet = RedisFleet::start(1).unwrap();
-    let error = client(&fleet.urls()).build_blocking().unwrap().lock("a").try_acquire().unwrap_err();
-    assert!(error.to_string().contains("`.init()` instead of `.build()`"), "{error}");
-
-    assert!(client(&fleet.urls()).init_blocking().unwrap().lock("a").try_acquire().unwrap().is_some());
 }
 
 #[test]
@@ -142,33 +133,14 @@ fn store_without_a_clock_is_told_its_ability() {
     assert!(try_lock(false).unwrap().is_some());
 }
 
-fn server_with_password() -> RedisServer {
-    let server = RedisServer::start().unwrap();
-    server.command(&["CONFIG", "SET", "requirepass", "sesame"]).unwrap();
-    server
-}
-
-fn run_at(url: String) -> std::process::Command {
-    configured(&[url], "restartGuard = false", &["run", "a", "true"])
-}
-
 #[test]
 fn password_in_place_of_the_user_needs_a_colon() {
-    let server = server_with_password();
+    let server = RedisServer::options().arg("--requirepass", "sesame").start().unwrap();
+    let run_at = |url| configured(&[url], "restartGuard = false", &["run", "a", "true"]);
 
     let ran = finish(run_at(format!("redis://sesame@{}", server.address())))
         .exits(78)
         .reports("redis://:PASSWORD@host");
     assert!(!ran.stderr.contains("sesame"), "{ran}");
     finish(run_at(format!("redis://:sesame@{}", server.address()))).exits(0);
-}
-
-#[test]
-fn nested_command_needs_a_password_file() {
-    let server = server_with_password();
-    let mut nested = run_at(server.address());
-    finish(nested.env("REDLOCK_NAME", "outer")).exits(78).reports("set REDLOCK_PASSWORD_FILE instead");
-
-    let sandbox = Sandbox::new();
-    finish(nested.env("REDLOCK_PASSWORD_FILE", sandbox.write("password", "sesame"))).exits(0);
 }

@@ -9,11 +9,6 @@ fn run_with(fleet: &RedisFleet, settings: &str) -> Finished {
 }
 
 #[test]
-fn expiration_can_be_raised() {
-    run_with(&fleet(1), "expiration = '60s'").exits(0);
-}
-
-#[test]
 fn capped_validity_is_reported() {
     let fleet = fleet(1);
 

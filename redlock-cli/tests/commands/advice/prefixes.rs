@@ -4,19 +4,10 @@ use std::process::Command;
 
 use redlock::config::Config;
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, lock_keys, poll};
+use redlock_testkit::support::{LIMIT, lock_keys, poll};
 
-use crate::support::{Finished, Sandbox, at, client, finish, fleet, on, redlock};
+use crate::support::{Finished, at, client, finish, fleet, on, redlock, timeouts, with_file};
 use crate::terminal::Terminal;
-
-/// A `[lock.redis]` table for this server, with due's prefix.
-fn table(server: &RedisServer) -> String {
-    format!(
-        "[lock.redis]\nprefix = 'due:lock'\naddrs = ['{}']\nexpiration = '30s'\nnodeTimeout = '{NODE_TIMEOUT:?}'\n\
-         connectTimeout = '{CONNECT_TIMEOUT:?}'\n",
-        server.address()
-    )
-}
 
 /// Runs a command on a wide terminal. All that it has shown is returned as its stdout.
 fn on_terminal(mut command: Command) -> Finished {
@@ -39,16 +30,13 @@ fn with_url(server: &RedisServer, arguments: &[&str], run: fn(Command) -> Finish
 fn url_and_table_point_to_each_other() {
     let fleet = RedisFleet::start(1).unwrap();
     let server = fleet.server(0);
-    let sandbox = Sandbox::new();
-    let file = sandbox.write("lock.toml", &table(server));
+    let keys = format!("prefix = 'due:lock'\naddrs = ['{}']\nexpiration = '30s'", server.address());
+    let table = format!("[lock.redis]\n{keys}\n{}", timeouts());
     let of_url = client(&fleet.admin_urls()).init_blocking().unwrap();
-    let of_table = Config::from_file(&file).unwrap().into_builder().unwrap().build_blocking().unwrap();
+    let of_table = Config::from_toml_str(&table, "lock.toml".as_ref()).unwrap();
+    let of_table = of_table.into_builder().unwrap().build_blocking().unwrap();
     let with_url = |arguments: &[&str]| with_url(server, arguments, on_terminal);
-    let with_table = |arguments: &[&str]| {
-        let mut command = redlock(arguments);
-        command.arg("--config").arg(&file);
-        on_terminal(command).exits(0)
-    };
+    let with_table = |arguments: &[&str]| on_terminal(with_file(&table, arguments)).exits(0);
 
     let guard = of_table.lock("job").acquire().unwrap();
     assert_eq!(lock_keys(server), ["due:lock:job"]);

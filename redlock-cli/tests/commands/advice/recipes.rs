@@ -1,7 +1,7 @@
 //! Command lines of the manual, as they are written there.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
 use futures::executor::block_on;
@@ -14,17 +14,12 @@ const ELECTIONS: &str = include_str!("../../../../docs/elections.md");
 const COMMANDS: &str = include_str!("../../../../docs/commands.md");
 const RECIPES: &str = include_str!("../../../../examples/recipes.md");
 
-fn write_program(sandbox: &Sandbox, name: &str, script: &str) {
-    let program = sandbox.write(name, &format!("#!/bin/sh\n{script}\n"));
-    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
-}
-
 /// The line of a page that contains `part`. Its last word names a program, which gets this script.
 fn recipe(page: &str, part: &str, script: &str, fleet: &RedisFleet, sandbox: &Sandbox) -> Command {
     let line = page.lines().find(|line| line.starts_with("redlock ") && line.contains(part)).unwrap();
     let words: Vec<&str> = line.split(' ').skip(1).collect();
 
-    write_program(sandbox, words.last().unwrap(), script);
+    sandbox.write_program(words.last().unwrap(), &format!("#!/bin/sh\n{script}\n"));
 
     let mut command = on(fleet, &words);
     command.current_dir(sandbox.path(""));
@@ -38,7 +33,7 @@ fn crontab_line_runs_the_job_once_with_only_the_variables_of_cron() {
     fs::create_dir_all(home.path(".cargo/bin")).unwrap();
     symlink(env!("CARGO_BIN_EXE_redlock"), home.path(".cargo/bin/redlock")).unwrap();
     home.write("lock.toml", &config(&fleet.urls(), ""));
-    write_program(&home, "report.sh", "echo runs");
+    home.write_program("report.sh", "#!/bin/sh\necho runs");
 
     let line = COMMANDS.lines().find_map(|line| line.strip_prefix("0 3 * * * ")).unwrap();
     let mut job = Command::new("/bin/sh");
@@ -85,7 +80,7 @@ fn import(file: &str, fleet: &RedisFleet, sandbox: &Sandbox) -> Process {
 fn slots_choose_the_account_and_each_file_is_imported() {
     let fleet = fleet(1);
     let sandbox = Sandbox::new();
-    write_program(&sandbox, "import", "echo \"$2\"; read go; echo \"$3\" >>imported");
+    sandbox.write_program("import", "#!/bin/sh\necho \"$2\"; read go; echo \"$3\" >>imported");
 
     let mut running = ["a", "b", "c"].map(|file| import(file, &fleet, &sandbox));
     let mut accounts = running.each_mut().map(Process::line);

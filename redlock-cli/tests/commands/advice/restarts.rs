@@ -1,8 +1,9 @@
 //! The advice on restarts says whether the restart guard protects this client.
 
 use redlock::testing::servers::RedisServer;
+use redlock_testkit::servers::Layout;
 
-use crate::support::{Finished, Sandbox, finish, redlock};
+use crate::support::{Finished, finish, with_table};
 
 const UNSAFE: &str = "the restart guard is off, so a restart can give a lock a second holder";
 const SAFE: &str = "safe with the restart guard";
@@ -11,43 +12,37 @@ const NO_GUARD: &str = "restartGuard = false";
 const JOB: &[&str] = &["run", "-n", "--log", "text", "a", "true"];
 
 /// Runs the command with the table of one store.
-fn run(table: &str, addresses: &[String], settings: &str, arguments: &[&str]) -> Finished {
-    let limits = "expiration = '20s'\nnodeTimeout = '5s'\nconnectTimeout = '5s'";
-    let sandbox = Sandbox::new();
-    let file = sandbox.write(
-        "etc.toml",
-        &format!("[lock.{table}]\nprefix = 'redlock'\naddrs = {addresses:?}\n{limits}\n{settings}\n"),
-    );
-    finish(redlock(arguments).env("REDLOCK_CONFIG", file))
+fn run(layout: Layout, addresses: &[String], settings: &str, arguments: &[&str]) -> Finished {
+    finish(with_table(layout, addresses, &format!("expiration = '20s'\n{settings}"), arguments))
 }
 
-fn assert_guard_is_advised(table: &str, addresses: &[String]) {
-    let job = run(table, addresses, NO_GUARD, JOB).exits(0).reports(UNSAFE).reports(GUARD);
+fn assert_guard_is_advised(layout: Layout, addresses: &[String]) {
+    let job = run(layout, addresses, NO_GUARD, JOB).exits(0).reports(UNSAFE).reports(GUARD);
     assert!(!job.stderr.contains(SAFE), "{job}");
 
     for arguments in [&["doctor"][..], &["doctor", "--json"]] {
-        let doctor = run(table, addresses, NO_GUARD, arguments).prints(UNSAFE);
+        let doctor = run(layout, addresses, NO_GUARD, arguments).prints(UNSAFE);
         assert!(!doctor.stdout.contains(SAFE) && !doctor.stdout.contains("guard protects"), "{doctor}");
     }
 
-    run(table, addresses, GUARD, &["doctor"]).prints(SAFE);
-    run(table, addresses, GUARD, JOB).exits(69).reports(SAFE).reports("is in quarantine");
+    run(layout, addresses, GUARD, &["doctor"]).prints(SAFE);
+    run(layout, addresses, GUARD, JOB).exits(69).reports(SAFE).reports("is in quarantine");
 }
 
 #[test]
 fn redis_without_the_guard_is_not_called_safe() {
     let server = RedisServer::start().unwrap();
-    assert_guard_is_advised("redis", &[server.address()]);
+    assert_guard_is_advised(Layout::OneRedis, &[server.address()]);
 }
 
 #[test]
 fn advised_persistence_ends_the_warning() {
     let server = RedisServer::start().unwrap();
-    run("redis", &[server.address()], NO_GUARD, JOB).reports("set appendonly yes and appendfsync always");
+    run(Layout::OneRedis, &[server.address()], NO_GUARD, JOB)
+        .reports("set appendonly yes and appendfsync always");
 
-    let server =
-        RedisServer::options().arg("--appendonly", "yes").arg("--appendfsync", "always").start().unwrap();
-    let job = run("redis", &[server.address()], NO_GUARD, JOB).exits(0);
+    let server = RedisServer::options().persistent().start().unwrap();
+    let job = run(Layout::OneRedis, &[server.address()], NO_GUARD, JOB).exits(0);
     assert!(!job.stderr.contains("restart"), "{job}");
 }
 
@@ -56,12 +51,12 @@ mod memcached {
     use redlock::testing::servers::MemcachedServer;
 
     use super::*;
-    use crate::support::at;
+    use crate::support::{at, findings};
 
     #[test]
     fn server_without_the_guard_is_not_called_safe() {
         let server = MemcachedServer::start().unwrap();
-        assert_guard_is_advised("memcache", &[server.address()]);
+        assert_guard_is_advised(Layout::OneMemcached, &[server.address()]);
     }
 
     #[test]
@@ -86,7 +81,7 @@ mod memcached {
         let servers = ["-M", "-M", "-F"].map(|flag| MemcachedServer::options().arg(flag).start().unwrap());
         let addresses = servers.each_ref().map(MemcachedServer::address);
 
-        let doctor = run("memcache", &addresses, NO_GUARD, &["doctor"])
+        let doctor = run(Layout::OneMemcached, &addresses, NO_GUARD, &["doctor"])
             .prints(&format!("warning  {}\n         a restart loses all locks", addresses.join(",")))
             .prints(&format!("only on {}: evicts items", addresses[2]))
             .prints("second holder: use independent servers, each as a node of its own");
@@ -94,8 +89,12 @@ mod memcached {
             assert!(!doctor.stdout.contains(wrong), "{doctor}");
         }
 
-        let json = run("memcache", &addresses, NO_GUARD, &["doctor", "--json"]);
+        let json = run(Layout::OneMemcached, &addresses, NO_GUARD, &["doctor", "--json"]);
         assert_eq!(json.stdout.matches("a restart loses all locks").count(), 1, "{json}");
+
+        // Merged findings keep their codes. The second eviction is the note that names the server.
+        let count = |code: &str| findings(&json).iter().filter(|finding| finding["code"] == code).count();
+        assert_eq!((count("eviction"), count("other")), (2, 0), "{json}");
 
         finish(at(&servers.each_ref().map(MemcachedServer::url), &["doctor"])).prints(SAFE);
     }

@@ -1,9 +1,10 @@
 //! `doctor` does not advise to start a server that runs.
 
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
+use redlock_testkit::servers::Layout;
 use redlock_testkit::support::Certificates;
 
-use crate::support::{AS_CLUSTER, Finished, Sandbox, at, configured, eventually, finish, redlock};
+use crate::support::{AS_CLUSTER, Finished, Sandbox, at, configured, eventually, finish, with_table};
 
 const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
@@ -106,7 +107,6 @@ fn unreachable_server() -> RedisServer {
 fn sentinels_must_announce_a_reachable_address() {
     let group = RedisSentinels::start().unwrap();
     let hidden = unreachable_server();
-    let sandbox = Sandbox::new();
     let name = RedisSentinels::MASTER_NAME;
     let monitor = |server: &RedisServer| {
         for sentinel in (0..3).map(|index| group.sentinel(index)) {
@@ -116,11 +116,7 @@ fn sentinels_must_announce_a_reachable_address() {
                 .unwrap();
         }
     };
-    let table = format!(
-        "[lock.redis]\nprefix = 'redlock'\naddrs = {:?}\nmasterName = {name:?}\nconnectTimeout = '20s'",
-        group.sentinel_addresses()
-    );
-    let doctor = || finish(redlock(DOCTOR).env("REDLOCK_CONFIG", sandbox.write("lock.toml", &table)));
+    let doctor = || finish(with_table(Layout::Sentinel, &group.sentinel_addresses(), "", DOCTOR));
 
     monitor(&hidden);
     doctor().exits(69).prints(&hidden.address()).prints("`sentinel monitor`");
@@ -131,7 +127,7 @@ fn sentinels_must_announce_a_reachable_address() {
 
 #[test]
 fn cluster_must_announce_a_reachable_address() {
-    let cluster = RedisCluster::start(2).unwrap();
+    let cluster = RedisCluster::start(1).unwrap();
     let hidden = unreachable_server();
     let member = cluster.master(0);
     let announce =
@@ -141,8 +137,15 @@ fn cluster_must_announce_a_reachable_address() {
     announce(hidden.port());
     eventually("the address is blamed", || doctor().stdout.contains("`cluster-announce-ip`"));
 
+    // A server outside the Cluster replies there.
+    hidden.restart().unwrap();
+    assert_ne!(doctor().prints("outside any Cluster").code, Some(0));
+    let job = finish(configured(&[member.admin_url()], AS_CLUSTER, &["run", "-n", "job", "true"]));
+    job.exits(78).reports("cluster-announce-ip");
+
     announce(member.port());
     eventually("the advice works", || doctor().code == Some(0));
+    assert!(!doctor().stdout.contains("it is unknown whether"));
 }
 
 #[test]
@@ -152,7 +155,11 @@ fn new_directory_needs_no_start() {
     let ran = finish(sandbox.redlock("doctor", &[])).exits(69).prints("`redlock doctor --try`");
     assert!(!ran.stdout.contains("start it"), "{ran}");
 
-    finish(sandbox.redlock("doctor", &["--try"])).exits(0);
+    let result = finish(sandbox.redlock("doctor", &["--try", "--json"])).exits(0).json();
+    assert!(
+        result["readiness"]["ready"] == true && result["try"]["failed"] == serde_json::json!([]),
+        "{result}"
+    );
 }
 
 #[test]
@@ -161,15 +168,9 @@ fn etcd_that_verifies_clients_needs_a_certificate() {
     let certificates = Certificates::new();
     let options = redlock::testing::servers::EtcdEnsemble::options();
     let ensemble = options.tls(certificates.server(true)).start(1).unwrap();
-    let sandbox = Sandbox::new();
     let run = |keys: &str, arguments: &[&str]| {
-        let table = format!(
-            "[lock.etcd]\nprefix = 'redlock'\naddrs = {:?}\nconnectTimeout = '20s'\nnodeTimeout = '3s'",
-            ensemble.addresses()
-        );
-        let file = sandbox
-            .write("lock.toml", &format!("{table}\ncaFile = {:?}\n{keys}", certificates.text("ca.crt")));
-        finish(redlock(arguments).env("REDLOCK_CONFIG", file))
+        let keys = format!("caFile = {:?}\n{keys}", certificates.text("ca.crt"));
+        finish(with_table(Layout::Etcd, &ensemble.addresses(), &keys, arguments))
     };
     let identity = |files: &Certificates| {
         format!("certFile = {:?}\nkeyFile = {:?}", files.text("client.crt"), files.text("client.key"))

@@ -1,32 +1,18 @@
 //! Mistakes on ZooKeeper get advice that works.
 
-use std::process::Stdio;
 use std::time::Duration;
 
-use redlock::testing::servers::ZooKeeperEnsemble;
+use redlock::testing::servers::{RedisServer, ZooKeeperEnsemble};
+use redlock_testkit::servers::Layout;
 
-use crate::support::{Finished, Process, Sandbox, at, configured, finish, redlock};
+use crate::support::{Finished, at, configured, finish, holding, with_file};
+use crate::wait::assert_waits_for_member;
 
 const JOB: &[&str] = &["run", "-w", "20", "a", "true"];
 
 fn with_own_table(ensemble: &ZooKeeperEnsemble, keys: &str, arguments: &[&str]) -> Finished {
-    let sandbox = Sandbox::new();
-    let table = format!(
-        "[lock.zookeeper]\naddrs = {:?}\nconnectTimeout = '20s'\nnodeTimeout = '3s'",
-        ensemble.addresses()
-    );
-    let file = sandbox.write("lock.toml", &format!("{table}\n{keys}"));
-    finish(redlock(arguments).env("REDLOCK_CONFIG", file))
-}
-
-/// Holds the lock `a` until the process is dropped.
-fn hold(urls: &[String]) -> Process {
-    finish(at(urls, &["init", "--yes"])).exits(0);
-
-    let job = ["run", "-w", "20", "a", "sh", "-c", "echo held; cat"];
-    let mut holder = Process::start(configured(urls, "", &job).stdin(Stdio::piped()));
-    assert_eq!(holder.line(), "held");
-    holder
+    let table = Layout::ZooKeeper.configuration(&ensemble.addresses());
+    finish(with_file(&format!("{table}connectTimeout = '20s'\nnodeTimeout = '3s'\n{keys}"), arguments))
 }
 
 #[test]
@@ -43,53 +29,57 @@ fn short_sessions_need_a_lower_touch_delay() {
     with_own_table(&ensemble, "prefix = 'redlock'\ntouchDelay = '3s'", JOB).exits(0);
 }
 
+/// Java starts slowly, so these checks share one server.
 #[test]
-fn advised_table_has_the_locks_of_a_url_with_a_path() {
-    const PREFIX: &str = "prefix = \"app/redlock\"";
+fn ordinary_server_explains_each_mistake() {
     let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(40)).start(1).unwrap();
-    let url = format!("{}/app", ensemble.url());
 
-    let refused = finish(configured(std::slice::from_ref(&url), "", &["run", "--ttl", "30s", "a", "true"]));
+    path_is_part_of_the_prefix(&ensemble);
+    missing_features_are_named(&ensemble);
+    wait_names_a_dead_member(&ensemble);
+    login_works_where_the_advice_puts_it(&ensemble);
+}
+
+fn path_is_part_of_the_prefix(ensemble: &ZooKeeperEnsemble) {
+    const PREFIX: &str = "prefix = \"app/redlock\"";
+    let url = [format!("{}/app", ensemble.url())];
+    let refused = finish(at(&url, &["run", "--ttl", "30s", "a", "true"]));
     refused.exits(78).reports(&format!("has the same locks with {PREFIX}"));
 
-    let _holder = hold(&[url]);
-    with_own_table(&ensemble, PREFIX, &["run", "-w", "2", "-E", "9", "a", "true"]).exits(9);
-}
-
-#[test]
-fn clash_names_the_znode() {
-    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
-    let url = [format!("{}/app", ensemble.url())];
-    let _holder = hold(&url);
+    finish(at(&url, &["init", "--yes"])).exits(0);
+    let _holder = holding(at(&url, &["run", "-w", "20"]));
+    with_own_table(ensemble, PREFIX, &["run", "-w", "2", "-E", "9", "a", "true"]).exits(9);
 
     let settings = "prefix = 'redlock/a'\nrestartGuard = false";
-    let ran = finish(configured(&url, settings, &["run", "-w", "20", "lock", "true"]));
-    ran.exits(78).reports("/app/redlock/a").reports("is used by another prefix's lock");
+    let clash = finish(configured(&url, settings, &["run", "-w", "20", "lock", "true"]));
+    clash.exits(78).reports("/app/redlock/a").reports("is used by another prefix's lock");
 }
 
-#[test]
-fn encoded_slash_in_a_password_logs_in() {
-    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
-    let url = |slash| [format!("zookeeper://app:{slash}hunter2@{}", ensemble.addresses()[0])];
+fn missing_features_are_named(ensemble: &ZooKeeperEnsemble) {
+    let refused = |arguments: &[&str]| finish(at(&[ensemble.url()], arguments)).exits(78);
 
+    refused(&["revoke", "a"]).reports("cannot revoke locks");
+    refused(&["run", "--at-least", "1", "a", "true"]).reports("a lock cannot outlast its holder on ");
+}
+
+fn wait_names_a_dead_member(ensemble: &ZooKeeperEnsemble) {
+    // The port of a dead server stands for a second member.
+    let dead = RedisServer::start().unwrap();
+    dead.kill();
+
+    assert_waits_for_member(&format!("{},{}", ensemble.url(), dead.address()), &dead.address());
+    finish(at(&[ensemble.url()], &["wait"])).exits(0);
+}
+
+fn login_works_where_the_advice_puts_it(ensemble: &ZooKeeperEnsemble) {
+    let url = |slash| [format!("zookeeper://app:{slash}hunter2@{}/own", ensemble.addresses()[0])];
     finish(at(&url("/"), JOB)).exits(78).reports("write %2F");
-    finish(at(&url("%2F"), JOB)).exits(0);
-    finish(at(&[ensemble.url()], JOB)).exits(78).reports("belong to another user");
-}
+    finish(configured(&url("%2F"), "restartGuard = false", JOB)).exits(0);
+    with_own_table(ensemble, "prefix = 'own/redlock'", JOB).exits(78).reports("belong to another user");
 
-#[test]
-fn refused_login_works_where_the_advice_puts_it() {
-    let ensemble = ZooKeeperEnsemble::options().longest_session(Duration::from_secs(120)).start(1).unwrap();
-    let login = "username = 'app'\npassword = 'hunter2'";
-
-    let ran =
-        finish(configured(&[ensemble.url()], login, JOB)).exits(78).reports("none of the nodes is Redis");
-    ran.reports("move the node and these keys to [lock.zookeeper]");
-
-    let moved = with_own_table(&ensemble, &format!("{login}\nprefix = 'private'\nrestartGuard = false"), JOB)
-        .exits(0);
-    assert_eq!(moved.stderr, "");
-    with_own_table(&ensemble, "prefix = 'private'", JOB).exits(78).reports("belong to another user");
+    let keys = "username = 'app'\npassword = 'hunter2'\nprefix = 'private'\nrestartGuard = false";
+    assert_eq!(with_own_table(ensemble, keys, JOB).exits(0).stderr, "");
+    with_own_table(ensemble, "prefix = 'private'", JOB).exits(78).reports("belong to another user");
 }
 
 #[test]

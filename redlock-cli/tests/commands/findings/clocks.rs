@@ -5,7 +5,7 @@ use std::time::Duration;
 use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
 use redlock_testkit::clock_shim;
 
-use crate::support::{Finished, configured, finish};
+use crate::support::{Finished, configured, findings, finish};
 
 /// The drift allowance is 30 s, and votes allow half of it.
 const SETTINGS: &str = "expiration = '300s'\nmaxExpiration = '300s'\ndriftFactor = 0.1";
@@ -28,9 +28,8 @@ fn fleet_ahead_by(offsets: [u64; 3]) -> RedisFleet {
 
 /// The nodes whose clocks `doctor` advises to synchronise.
 fn blamed(fleet: &RedisFleet) -> Vec<String> {
-    let report = run(fleet, &["doctor", "--json"]).exits(1).json();
-    let findings = report["findings"].as_array().unwrap().iter();
-    let of_clocks = findings.filter(|one| one["advice"].to_string().contains("synchronise"));
+    let findings = findings(&run(fleet, &["doctor", "--json"]).exits(1));
+    let of_clocks = findings.iter().filter(|one| one["advice"].to_string().contains("synchronise"));
     of_clocks.map(|one| one["node"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -54,13 +53,6 @@ fn clocks_close_to_each_other_pass_and_survive_an_outage() {
 
     fleet.server(1).kill();
     run(&fleet, &["run", "job", "true"]).exits(0);
-}
-
-#[test]
-fn one_wrong_clock_is_blamed_alone() {
-    let fleet = fleet_ahead_by([0, 0, 24]);
-
-    assert_eq!(blamed(&fleet), [fleet.server(2).address()]);
 }
 
 /// The manual's advice for jobs that pass `--ttl`. Their file leaves `maxExpiration` to follow

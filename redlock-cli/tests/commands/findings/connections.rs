@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use redlock::testing::servers::{RedisCluster, RedisServer};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::{Certificates, eventually, steady_cluster};
+use redlock_testkit::support::{Certificates, steady_cluster};
 
-use super::{info_number, run, set};
+use super::run;
+use crate::support::{eventually, info_number, set};
 
 on_every_redis!(full_tls_server_names_its_limit);
 

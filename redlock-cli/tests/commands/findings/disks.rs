@@ -3,10 +3,9 @@
 use std::process::Command;
 
 use redlock::testing::servers::{RedisServer, redis_program};
-use redlock_testkit::support::eventually;
 
-use super::{assert_locks_work, assert_outage_is_reported, info, set};
-use crate::support::{Sandbox, finish};
+use super::{assert_locks_work, assert_outage_is_reported};
+use crate::support::{Sandbox, eventually, finish, info, set};
 
 const FAILED: &str = "aof_last_write_status:err";
 

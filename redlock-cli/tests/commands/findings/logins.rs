@@ -4,7 +4,7 @@ use redlock::testing::servers::RedisServer;
 use redlock_testkit::support::Certificates;
 
 use super::run;
-use crate::support::Finished;
+use crate::support::{Finished, mutual_tls};
 
 const VALID: i32 = 2200;
 const EXPIRED: i32 = 2001;
@@ -12,9 +12,7 @@ const EXPIRED: i32 = 2001;
 /// Runs a job on a server that requires a client certificate.
 fn job_with(certificates: &Certificates) -> Finished {
     let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
-    let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
-    let files = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}");
-    run(&server.tls_url().unwrap(), &files, &["run", "job", "true"])
+    run(&server.tls_url().unwrap(), &mutual_tls(certificates), &["run", "job", "true"])
 }
 
 #[test]
@@ -39,10 +37,6 @@ fn client_certificate_without_client_auth_is_named() {
     let ran = job_with(&Certificates::with_client_auth(false));
 
     ran.exits(78).reports("(certFile)").reports("clientAuth");
-}
-
-#[test]
-fn client_certificate_with_client_auth_works() {
     job_with(&Certificates::with_client_auth(true)).exits(0);
 }
 

@@ -3,9 +3,10 @@
 use redlock::testing::servers::{RedisCluster, RedisServer};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::{eventually, steady_cluster};
+use redlock_testkit::support::steady_cluster;
 
-use super::{assert_locks_work, assert_outage_is_reported, info, info_number, set};
+use super::{assert_locks_work, assert_outage_is_reported};
+use crate::support::{eventually, info, info_number, set};
 
 const LIMIT: u64 = 16 << 20;
 const CACHE: &str = "allowEviction = true";

@@ -26,7 +26,7 @@ fn records(server: &RedisServer) -> Vec<String> {
 }
 
 #[test]
-fn periods_of_all_prefixes_are_copied() {
+fn periods_of_all_prefixes_outlive_the_node_that_stored_them() {
     let fleet = start(1, 1);
     let (long_prefix, long_name) = ("p".repeat(64), "n".repeat(512));
     let jobs = [
@@ -45,10 +45,17 @@ fn periods_of_all_prefixes_are_copied() {
     }
 
     let add = ["add", &fleet.server(1).url(), "--yes"];
-    run(&fleet, &[0], 0, &add).exits(75);
+    set_scan([fleet.server(0)], false);
+    for code in [75, 0] {
+        let ran = run(&fleet, &[0], 0, &add).exits(code).prints(&format!("({}", fleet.server(0).address()));
+        ran.prints("If you use --once-per").prints("+scan").prints("any prefix");
+    }
+    set_scan([fleet.server(0)], true);
     run(&fleet, &[0], 0, &add).exits(0).prints("the records of 8 --once-per jobs");
+
     let remove = ["remove", &fleet.server(0).address(), "--yes"];
     run(&fleet, &[0, 1], 1, &remove).exits(75);
+    fleet.server(0).kill();
     run(&fleet, &[0, 1], 1, &remove).exits(0);
 
     for (prefix, name) in jobs {
@@ -70,17 +77,6 @@ fn period_is_given_back_during_a_change() {
     assert!(runs(client(&fleet, 0..2, 1), "redlock", "early"));
     // The quorum of a list that is no longer in force proves nothing.
     assert!(late.give_back_period().unwrap_err().to_string().contains("unknown"));
-}
-
-#[test]
-fn unlisted_old_node_is_named() {
-    let fleet = start(1, 1);
-    set_scan([fleet.server(0)], false);
-    let add = ["add", &fleet.server(1).url(), "--yes"];
-    let refusal = format!("({}", fleet.server(0).address());
-    for code in [75, 0] {
-        run(&fleet, &[0], 0, &add).exits(code).prints(&refusal).prints("+scan").prints("any prefix");
-    }
 }
 
 #[test]
@@ -130,11 +126,7 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
 
     let change = |nodes: &[String], number: &str, words: &[&str]| {
-        finish(quick(nodes, &["nodes"]).args(words.iter().map(|word| hidden(word))).args([
-            "--yes",
-            "--node-set",
-            number,
-        ]))
+        finish(quick(nodes, &["nodes", "--node-set", number]).args(words).arg("--yes"))
     };
     let both = [fleet.server(0).url(), memcached.url()];
     for code in [75, 0] {

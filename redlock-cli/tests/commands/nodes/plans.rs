@@ -2,11 +2,6 @@
 
 use super::*;
 
-/// The URL of a server under another host name.
-fn second_name(server: &RedisServer) -> String {
-    server.url().replace("127.0.0.1", "localhost")
-}
-
 /// Kills a run while it waits for the quarantine of an added node. Its plan is stored, and no old
 /// node is open.
 fn interrupt(command: Command, old: &RedisServer, number: u64) {
@@ -37,52 +32,41 @@ fn other_change_is_refused_in_each_step() {
     replace(4).exits(78).reports(&fleet.server(3).address());
 }
 
+/// After a change, a wrong address could pass for a repeat of that change.
 #[test]
-#[ignore = "second tier: needs much CPU time"]
-fn mistyped_address_is_refused() {
-    let fleet = start(4, 2);
-    let [b, removed, spare, typo] = [1, 3, 4, 5].map(|node| fleet.server(node).url());
+fn wrong_addresses_are_refused_after_a_change() {
+    let fleet = start(4, 3);
+    let [first, second, removed, spare, typo, taken] =
+        [0, 1, 3, 4, 5, 6].map(|node| fleet.server(node).url());
+    let alias = first.replace("127.0.0.1", "localhost");
+    let same = &format!("is the same server as {}", fleet.server(0).address());
     for code in [75, 0] {
         run(&fleet, &[0, 1, 2, 3], 0, &["remove", &removed, "--yes"]).exits(code);
     }
-
+    drop(client(&fleet, [6], 0).init_blocking().unwrap());
     let before = markers(&fleet);
-    for is_up in [true, false] {
-        if !is_up {
-            fleet.server(5).kill();
-        }
-        for (words, message) in [
-            (&["remove", &typo, "--yes"][..], "is not one of the nodes"),
-            (&["replace", &typo, &spare, "--yes"], "is not one of the nodes"),
-            (&["replace", &typo, &b, "--yes"], "is not one of the nodes"),
-            (&["add", &b, "--yes"], "is already one of the nodes"),
-        ] {
-            run(&fleet, &[0, 1, 2], 1, words).exits(78).reports(message);
+    let change = |words: &[&str]| run(&fleet, &[0, 1, 2], 1, &[words, &["--yes"]].concat());
+
+    change(&["add", &second]).exits(78).reports("is already one of the nodes");
+    change(&["add", &alias]).exits(78).reports(same);
+    change(&["remove", &alias]).exits(78).reports(same);
+    change(&["replace", &second, &alias]).exits(78).reports(same);
+    change(&["replace", &alias, &spare]).exits(78).reports(same);
+    change(&["replace", &first, &second]).exits(64).reports("both in the node list");
+    change(&["replace", &first, &taken]).exits(78).reports("is in use as a node of another set");
+    change(&["replace", &first, &Sandbox::new().nodes()]).exits(78).reports("has no restart guard");
+
+    // It makes no difference whether a server runs at the mistyped address.
+    for _ in 0..2 {
+        for words in [&["remove", &typo][..], &["replace", &typo, &spare], &["replace", &typo, &second]] {
+            change(words).exits(78).reports("is not one of the nodes");
         }
         run(&fleet, &[0, 1, 5], 1, &["add", &spare, "--yes"]).exits(78).reports(&fleet.server(2).address());
+        fleet.server(5).kill();
     }
+    change(&["replace", &first, &typo]).exits(69).reports("the new node cannot be used");
 
     fleet.server(5).restart().unwrap();
-    assert_eq!(markers(&fleet), before);
-}
-
-#[test]
-fn second_name_of_a_member_is_refused() {
-    let fleet = start(2, 2);
-    for code in [75, 0] {
-        run(&fleet, &[0, 1], 0, &["add", &fleet.server(2).url(), "--yes"]).exits(code);
-    }
-    let (alias, member, spare) = (second_name(fleet.server(0)), fleet.server(1).url(), fleet.server(3).url());
-    let before = markers(&fleet);
-    for words in [
-        &["add", &alias, "--yes"][..],
-        &["remove", &alias, "--yes"],
-        &["replace", &member, &alias, "--yes"],
-        &["replace", &alias, &spare, "--yes"],
-    ] {
-        let same = format!("is the same server as {}", fleet.server(0).address());
-        run(&fleet, &[0, 1, 2], 1, words).exits(78).reports(&same);
-    }
     assert_eq!(markers(&fleet), before);
 }
 

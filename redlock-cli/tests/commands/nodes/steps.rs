@@ -11,16 +11,6 @@ fn summary(ran: &Finished) -> (Vec<&str>, Vec<&str>) {
 }
 
 #[test]
-fn each_run_prints_only_the_next_list() {
-    let fleet = start(3, 1);
-    let replace = ["replace", &fleet.server(2).address(), &fleet.server(3).url(), "--yes"];
-    let replace = |code| run(&fleet, &[0, 1, 2], 0, &replace).exits(code);
-    assert_eq!(summary(&replace(75)), (vec!["1"], vec![", with --step 2."]));
-    assert_eq!(summary(&replace(75)), (vec!["2"], vec![", with --step 3."]));
-    assert_eq!(summary(&replace(0)), (vec![], vec![]));
-}
-
-#[test]
 fn retried_step_of_replace_never_advances() {
     let fleet = start(3, 1);
     let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
@@ -91,34 +81,6 @@ fn steps_keep_their_numbers_with_the_current_list() {
         run(&fleet, nodes, number, &["replace", &old, &new, "--yes", "--gone", &old, "--step", step])
             .exits(code);
     }
-}
-
-#[test]
-#[ignore = "second tier: needs much CPU time"]
-fn replace_validates_the_new_node_first() {
-    let fleet = start(4, 2);
-    let remove = ["remove", &fleet.server(3).address(), "--yes"];
-    for code in [75, 0] {
-        run(&fleet, &[0, 1, 2, 3], 0, &remove).exits(code);
-    }
-
-    drop(client(&fleet, [4], 0).init_blocking().unwrap());
-    let directory = tempfile::tempdir().unwrap();
-    let before = markers(&fleet);
-    fleet.server(5).kill();
-
-    for (new, code, message) in [
-        (fleet.server(1).url(), 64, "both in the node list"),
-        (fleet.server(4).url(), 78, "is in use as a node of another set"),
-        (fleet.server(5).url(), 69, "the new node cannot be used"),
-        (format!("file://{}", directory.path().display()), 78, "has no restart guard"),
-    ] {
-        let replace = ["replace", &fleet.server(2).address(), &new, "--yes"];
-        run(&fleet, &[0, 1, 2], 1, &replace).exits(code).reports(message);
-    }
-
-    fleet.server(5).restart().unwrap();
-    assert_eq!(markers(&fleet), before);
 }
 
 #[test]

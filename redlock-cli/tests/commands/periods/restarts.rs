@@ -6,11 +6,14 @@ use futures::executor::block_on;
 use futures::future::join_all;
 use redlock::AcquireError;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Finished, Process, SHORT_TTL, at, client, eventually, finish, fleet, quick, set_scan};
+use crate::support::{
+    Finished, Process, SHORT_TTL, client, eventually, finish, fleet, has_key, quick, set_scan,
+};
 
 const JOB: &[&str] = &["run", "-w", "30", "--once-per", "20h", "nightly", "sh", "-c", "exit 7"];
+const INIT: &[&str] = &["init", "--yes"];
 const RECORD: &str = "#redlock:aux:period:{redlock:nightly}";
 
 fn call(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
@@ -18,12 +21,8 @@ fn call(fleet: &RedisFleet, arguments: &[&str]) -> Finished {
 }
 
 fn admitted(fleet: RedisFleet) -> RedisFleet {
-    call(&fleet, &["init", "--yes"]).exits(0);
+    call(&fleet, INIT).exits(0);
     fleet
-}
-
-fn has_key(server: &RedisServer, key: &str) -> bool {
-    server.command(&["EXISTS", key]).unwrap().integer() == Some(1)
 }
 
 #[test]
@@ -31,35 +30,13 @@ fn job_runs_once_although_every_node_has_restarted() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     call(&fleet, JOB).exits(7);
 
-    for server in &fleet {
+    for (server, admit) in fleet.iter().zip([&["wait"][..], INIT, INIT]) {
         server.restart().unwrap();
         assert!(!has_key(server, RECORD));
-        call(&fleet, &["wait"]).exits(0);
+        call(&fleet, admit).exits(0);
+        assert!(has_key(server, RECORD), "{admit:?}");
     }
     call(&fleet, JOB).exits(1);
-}
-
-#[test]
-fn job_runs_once_although_init_follows_each_restart() {
-    let fleet = admitted(RedisFleet::start(3).unwrap());
-    call(&fleet, JOB).exits(7);
-
-    for server in &fleet {
-        server.restart().unwrap();
-        assert!(!has_key(server, RECORD));
-        call(&fleet, &["init", "--yes"]).exits(0);
-    }
-    call(&fleet, JOB).exits(1);
-}
-
-#[test]
-fn init_fails_until_the_records_can_be_copied() {
-    let fleet = admitted(RedisFleet::start(3).unwrap());
-    fleet.server(0).command(&["SET", RECORD, "x"]).unwrap();
-    call(&fleet, &["init", "--yes"]).exits(69).reports("do not restart another").reports("delete it");
-
-    fleet.server(0).command(&["DEL", RECORD]).unwrap();
-    call(&fleet, &["init", "--yes"]).exits(0);
 }
 
 #[test]
@@ -82,7 +59,7 @@ fn success_survives_a_restart_during_the_job_and_one_after_it() {
 }
 
 #[test]
-fn wait_copies_records_of_other_prefixes_to_a_node_that_is_admitted_already() {
+fn wait_and_init_copy_records_of_any_prefix_to_admitted_nodes() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     let admins: Vec<_> = fleet.iter().map(RedisServer::admin_url).collect();
     let billing =
@@ -91,10 +68,12 @@ fn wait_copies_records_of_other_prefixes_to_a_node_that_is_admitted_already() {
 
     let record = "#redlock:aux:period:{billing:monthly}";
     eventually("all nodes have the record", || fleet.iter().all(|server| has_key(server, record)));
-    fleet.iter().skip(1).for_each(|server| drop(server.command(&["DEL", record]).unwrap()));
 
-    assert_eq!(call(&fleet, &["wait"]).exits(0).stderr, "");
-    assert!(fleet.iter().all(|server| has_key(server, record)));
+    for arguments in [&["wait"], INIT] {
+        fleet.iter().skip(1).for_each(|server| drop(server.command(&["DEL", record]).unwrap()));
+        assert_eq!(call(&fleet, arguments).exits(0).stderr, "");
+        assert!(fleet.iter().all(|server| has_key(server, record)), "{arguments:?}");
+    }
 }
 
 #[test]
@@ -116,17 +95,6 @@ fn record_is_copied_between_nodes_with_different_prefixes() {
 }
 
 #[test]
-fn init_copies_a_record_that_only_one_admitted_node_has() {
-    let fleet = admitted(RedisFleet::start(3).unwrap());
-    call(&fleet, JOB).exits(7);
-    eventually("all nodes have the record", || fleet.iter().all(|server| has_key(server, RECORD)));
-    fleet.iter().take(2).for_each(|server| drop(server.command(&["DEL", RECORD]).unwrap()));
-
-    call(&fleet, &["init", "--yes"]).exits(0);
-    assert!(fleet.iter().all(|server| has_key(server, RECORD)));
-}
-
-#[test]
 fn running_client_copies_the_record_without_wait() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     call(&fleet, JOB).exits(7);
@@ -137,16 +105,18 @@ fn running_client_copies_the_record_without_wait() {
 }
 
 #[test]
-fn wait_fails_until_a_damaged_record_is_deleted() {
+fn wait_and_init_fail_until_a_damaged_record_is_deleted() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     fleet.server(0).command(&["SET", RECORD, "x"]).unwrap();
 
     let ran = call(&fleet, &["wait", "--json"]).exits(69);
     assert_eq!(ran.json()["ok"], false);
     ran.reports("do not restart another").reports(RECORD).reports("delete it");
+    call(&fleet, INIT).exits(69).reports("do not restart another").reports("delete it");
 
     fleet.server(0).command(&["DEL", RECORD]).unwrap();
     call(&fleet, &["wait"]).exits(0);
+    call(&fleet, INIT).exits(0);
 }
 
 #[test]
@@ -201,18 +171,4 @@ fn wait_readmits_a_node_without_scan() {
         let log = format!("{:?}", server.command(&["ACL", "LOG"]).unwrap());
         assert_eq!(log.contains("scan"), is_old, "{log}");
     }
-}
-
-#[test]
-fn job_on_several_memcached_is_refused() {
-    let servers = [(); 3].map(|()| MemcachedServer::start().unwrap());
-    let urls = servers.each_ref().map(MemcachedServer::url);
-    finish(at(&urls, &["init", "--yes"])).exits(0);
-
-    finish(at(&urls, JOB)).exits(78).reports("move the job to another store");
-    assert!(!finish(at(&urls, &["wait"])).exits(0).stderr.contains("--once-per"));
-
-    let locks = client(&urls).build_blocking().unwrap();
-    let result = locks.lock("nightly").once_per(Duration::from_secs(60)).acquire();
-    assert!(matches!(result, Err(AcquireError::CannotListPeriods { .. })), "{result:?}");
 }

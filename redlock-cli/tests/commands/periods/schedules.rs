@@ -59,7 +59,7 @@ fn caller_waits_for_the_period_only_as_long_as_it_may() {
 fn corrected_period_fails_until_it_is_reset() {
     let fleet = fleet(1);
     job(&fleet, &["--once-per", "20d"]).exits(7);
-    job(&fleet, &["--once-per", "20h"]).exits(0);
+    job(&fleet, &["--once-per", "20h", "-v"]).exits(0).reports("due in 19 d");
 
     age(&fleet, DAY);
     job(&fleet, &["--once-per", "20d"]).exits(0);

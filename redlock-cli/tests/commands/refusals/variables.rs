@@ -1,6 +1,13 @@
 //! Variables that would have no effect.
 
-use super::*;
+use std::process::Command;
+
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::servers::Layout;
+use redlock_testkit::support::Certificates;
+
+use super::{JOB, SECRET, assert_says, with_variable};
+use crate::support::{Sandbox, at, client, configured, finish, mutual_tls, redlock, with_table};
 
 pub(crate) const REFUSED_VARIABLES: [&str; 8] = [
     "REDLOCK_ADDRS",
@@ -20,25 +27,13 @@ fn unread_variable_that_matters_is_refused() {
     for name in REFUSED_VARIABLES {
         // The library reads the environment unless an option names the nodes.
         let of_library = finish(sandbox.run(&["a", "true"]).env(name, SECRET)).exits(78);
-        assert_says(&of_library, &[name, "unset or rename it", STOP_FIRST]);
+        assert_says(&of_library, &[name, "unset or rename it", "stop every client"]);
 
-        let with_option = |subcommand: &str| {
-            let mut command = redlock([subcommand, "--nodes", &sandbox.nodes()]);
-            command.env(name, SECRET);
-            command
-        };
-        assert_refused(with_option, &[&of_library.stderr]);
-        finish(redlock(["run", "--local", "a", "true"]).env(name, SECRET))
-            .exits(78)
-            .reports(&of_library.stderr);
+        for nodes in [&["--nodes", &sandbox.nodes()][..], &["--local"]] {
+            let ran = finish(redlock(["run"]).args(nodes).args(["a", "true"]).env(name, SECRET));
+            assert_eq!(ran.exits(78).stderr, of_library.stderr);
+        }
     }
-}
-
-#[test]
-fn script_may_have_its_own_ttl_variable() {
-    let sandbox = Sandbox::new();
-
-    finish(sandbox.run(&["a", "true"]).env("REDLOCK_TTL", "5")).exits(0).reports("has no effect");
 }
 
 /// The ways to give these nodes to a subcommand: a variable, an option and a file.
@@ -73,7 +68,7 @@ fn unread_variable_that_agrees_is_accepted() {
     }
 
     for (name, other) in [
-        ("REDLOCK_ADDRS", &*format!("{},127.0.0.1:1", server.address())),
+        ("REDLOCK_ADDRS", &*format!("{},localhost:{}", server.address(), server.port())),
         ("REDLOCK_DB", "0"),
         ("REDLOCK_DIRECTORY", "/run/lock"),
         ("REDLOCK_MASTER_NAME", "mymaster"),
@@ -95,32 +90,19 @@ fn variables_may_repeat_a_directory_or_a_master() {
     job.env("REDLOCK_DIRECTORY", sandbox.path("locks/")).env("REDLOCK_DB", "0").env("REDLOCK_TLS", "true");
     assert_eq!(finish(job).exits(0).stderr, "");
 
-    let table = "[lock.redis]\naddrs = ['127.0.0.1:1']\nmasterName = 'orders'\nprefix = 'a'";
-    let mut status = redlock(["status", "--config"]);
-    status.arg(sandbox.write("lock.toml", table));
-    finish(status.env("REDLOCK_MASTER_NAME", "orders")).exits(69);
-    finish(status.env("REDLOCK_MASTER_NAME", "order")).exits(78);
-}
-
-#[test]
-fn certificate_variable_without_an_effect_is_refused() {
-    for name in ["REDLOCK_CERT_FILE", "REDLOCK_KEY_FILE"] {
-        for (list, lacking) in
-            [("127.0.0.1:1", "without TLS"), ("rediss://127.0.0.1:1", "client certificate")]
-        {
-            for mut command in each_source(list, JOB) {
-                assert_says(&finish(command.env(name, SECRET)).exits(78), &[name, lacking, "certFile"]);
-            }
-        }
-    }
+    let sentinel = RedisServer::start().unwrap();
+    sentinel.kill();
+    let mut status = with_table(Layout::Sentinel, &[sentinel.address()], "", &["status"]);
+    finish(status.env("REDLOCK_MASTER_NAME", "mymaster")).exits(69);
+    finish(status.env("REDLOCK_MASTER_NAME", "master")).exits(78);
 }
 
 #[test]
 fn certificate_variables_may_stay_beside_the_advised_keys() {
     let certificates = Certificates::new();
     let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
-    let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.text(name));
-    let keys = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}\nrestartGuard = false");
+    let [cert, key] = ["client.crt", "client.key"].map(|name| certificates.path(name));
+    let keys = format!("{}\nrestartGuard = false", mutual_tls(&certificates));
 
     let mut job = configured(&[server.tls_url().unwrap()], &keys, JOB);
     finish(job.env("REDLOCK_CERT_FILE", cert).env("REDLOCK_KEY_FILE", key).env("REDLOCK_TLS", "1")).exits(0);

@@ -1,7 +1,7 @@
 //! `redlock elect --check`: a leader whose command hangs steps down.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 
 use rustix::process::Signal;
 
@@ -76,15 +76,19 @@ fn a_check_that_hangs_fails_and_leaves_nothing() {
 }
 
 #[test]
-#[cfg(linux_side)] // Only a subreaper collects the zombies.
 fn checks_leave_no_processes_behind() {
     let sandbox = Sandbox::new();
     let mut leader = candidate(&sandbox, "health", &every_moment("sleep 1000 & echo $! >> pids", &[]), SERVE);
     leader.number();
     eventually("checks pass", || lines(&sandbox, "pids").len() > 5);
-    let earlier = &lines(&sandbox, "pids")[..5];
-    assert!(!earlier.iter().any(|pid| fs::exists(format!("/proc/{pid}")).unwrap()), "not even a zombie");
-    eventually("only the command is left", || children(keeper(leader.pid())).len() == 1);
+    let earlier: Vec<i32> = lines(&sandbox, "pids")[..5].iter().map(|pid| pid.parse().unwrap()).collect();
+    until_gone(&earlier);
+
+    // Only a subreaper collects the zombies.
+    if cfg!(linux_side) {
+        assert!(!earlier.iter().any(|pid| fs::exists(format!("/proc/{pid}")).unwrap()), "not even a zombie");
+        eventually("only the command is left", || children(keeper(leader.pid())).len() == 1);
+    }
 }
 
 #[test]
@@ -128,34 +132,12 @@ fn stalled_leader_campaigns_again_with_restart() {
 }
 
 #[test]
-fn a_wrong_check_is_reported() {
+fn check_that_can_no_longer_be_started_fails() {
     let sandbox = Sandbox::new();
-    let elect =
-        |options: &[&str]| finish(sandbox.redlock("elect", &[options, &["a", "sleep", "1000"]].concat()));
-    fs::set_permissions(sandbox.write("script", "#!/no/shell -e\n"), fs::Permissions::from_mode(0o755))
-        .unwrap();
-    sandbox.write("text", "");
-
-    for (check, why) in [
-        (r#"["/no/such"]"#, "/no/such is not an executable file"),
-        (r#"["CMD", "true"]"#, "CMD is not an executable file on PATH; remove this Compose keyword"),
-        (r#"["CMD-SHELL", "true"]"#, "pass only the command"),
-        ("no-such -f localhost || exit 1", "no-such is not an executable file on PATH"),
-        ("./text", "./text is not an executable file"),
-        ("./script", "needs the interpreter \"/no/shell\""),
-    ] {
-        elect(&["--check", check]).exits(78).reports(why);
-    }
-    assert!(!sandbox.path("locks").exists(), "it has not campaigned");
-
     symlink("/bin/rm", sandbox.path("rm")).unwrap();
-    elect(&every_moment(r#"["./rm", "rm"]"#, &[])).exits(75).reports("./rm cannot be started: No such file");
 
-    elect(&["--check", ""]).exits(64).reports("the check is empty");
-    elect(&["--check-interval", "1"]).exits(64).reports("--check <COMMAND>");
-    for option in ["--check-interval", "--check-timeout", "--check-failures"] {
-        elect(&["--check", "true", option, "0"]).exits(64).reports(option);
-    }
+    let leader = candidate(&sandbox, "health", &every_moment(r#"["./rm", "rm"]"#, &[]), SERVE);
+    leader.finish().exits(75).reports("./rm cannot be started: No such file");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use crate::support::{Process, Sandbox, finish, fleet, on, wrapped};
 const TRAP: &str = "trap 'sleep 0.1 && echo cleaned; exit 0' TERM";
 /// A long step that says when it runs.
 const STEP: &str = "sh -c 'echo ready; exec sleep 1000'";
+const MAX_TIME: &[&str] = &["--max-time", "5", "--stop-timeout", "1h"];
 const CHECK: &[&str] =
     &["--check", "test ! -e broken", "--check-interval", "50ms", "--stop-timeout", "1h", "a"];
 
@@ -30,16 +31,7 @@ fn max_time_cleans_up_as_timeout_does() {
     let mut jobs = Vec::new();
     for (shell, step) in steps.iter().flat_map(|step| [("bash", step), ("dash", step)]) {
         let (name, script) = (jobs.len().to_string(), format!("{TRAP}; {step}; echo next"));
-        jobs.push(start(&sandbox.run(&[
-            "--max-time",
-            "5",
-            "--stop-timeout",
-            "1h",
-            &name,
-            shell,
-            "-c",
-            &script,
-        ])));
+        jobs.push(start(sandbox.run(MAX_TIME).args([&name, shell, "-c", &script])));
         // timeout(1) signals the shell twice, so that a trap may run twice.
         let script = script.replace("trap '", "trap 'trap \"\" TERM; ");
         jobs.push(start(Command::new("timeout").args(["5", shell, "-c", &script])));
@@ -52,27 +44,30 @@ fn max_time_cleans_up_as_timeout_does() {
 
 #[test]
 fn failed_check_runs_the_trap() {
-    for shell in ["bash", "dash"] {
-        let sandbox = Sandbox::new();
-        let leader = start(sandbox.redlock("elect", CHECK).args([shell, "-c", &format!("{TRAP}; {STEP}")]));
-        sandbox.write("broken", "");
-        assert_eq!(leader.finish().exits(75).stdout, "cleaned\n");
-    }
+    assert_cleans_up(&["bash"], "true");
+    assert_cleans_up(&["dash"], "true");
+}
+
+/// Fails the check of a leader with this program. Returns its output.
+fn output_after_a_failed_check(sandbox: &Sandbox, program: &[&str]) -> String {
+    let leader = start(sandbox.redlock("elect", CHECK).args(program));
+
+    sandbox.write("broken", "");
+    leader.finish().exits(75).stdout
 }
 
 /// Stops a leader whose script begins with `prelude`, and which these words start.
-fn assert_cleans_up(launcher: &[&str], prelude: &str) {
-    let sandbox = Sandbox::new();
+fn assert_cleans_up(shell: &[&str], prelude: &str) {
     let script = format!("{prelude}; {TRAP}; {STEP}");
-    let leader = start(sandbox.redlock("elect", CHECK).args(launcher).args(["bash", "-c", &script]));
-
-    sandbox.write("broken", "");
-    assert_eq!(leader.finish().exits(75).stdout, "cleaned\n");
+    assert_eq!(
+        output_after_a_failed_check(&Sandbox::new(), &[shell, &["-c", &script]].concat()),
+        "cleaned\n"
+    );
 }
 
 #[test]
 fn advised_tee_keeps_the_output_of_the_trap() {
-    assert_cleans_up(&[], "exec > >(trap '' TERM; exec tee log)");
+    assert_cleans_up(&["bash"], "exec > >(trap '' TERM; exec tee log)");
 }
 
 #[test]
@@ -87,7 +82,7 @@ fn log_reader_outlives_the_trap() {
         // This reader prints only at the end of its input, after the script has exited.
         "exec > >(read line; echo $line; lines=$(grep -v Terminated); sleep 0.2; echo $lines) 2>&1",
     ] {
-        assert_cleans_up(&[], prelude);
+        assert_cleans_up(&["bash"], prelude);
     }
 }
 
@@ -112,11 +107,7 @@ fn log_reader_outlives_the_trap_after_a_signal() {
 fn output_of_stopped_pipeline(rest: &str) -> String {
     let sandbox = Sandbox::new();
     sandbox.write("step", &format!("{TRAP}; {STEP}"));
-    let script = format!("trap exit TERM; bash step {rest}");
-    let leader = start(sandbox.redlock("elect", CHECK).args(["bash", "-c", &script]));
-
-    sandbox.write("broken", "");
-    leader.finish().exits(75).stdout
+    output_after_a_failed_check(&sandbox, &["bash", "-c", &format!("trap exit TERM; bash step {rest}")])
 }
 
 #[test]
@@ -147,12 +138,8 @@ fn reader_of_the_data_of_a_script_is_stopped_before_its_input_ends() {
         format!("exec > >(tee >({upload}) >/dev/null)"),
         format!("exec > >({upload}) 2> >(tee log)"),
     ] {
-        let sandbox = Sandbox::new();
         let script = format!("trap 'rm -f scratch' EXIT; {prelude}; {STEP}; echo next");
-        let leader = start(sandbox.redlock("elect", CHECK).args(["bash", "-c", &script]));
-
-        sandbox.write("broken", "");
-        assert_eq!(leader.finish().exits(75).stdout, "", "{prelude}");
+        assert_eq!(output_after_a_failed_check(&Sandbox::new(), &["bash", "-c", &script]), "", "{prelude}");
     }
 }
 
@@ -169,7 +156,7 @@ fn log_reader_that_runs_on_is_terminated() {
 #[test]
 #[cfg(target_os = "linux")] // It needs setpriv.
 fn advised_change_of_user_runs_the_trap_as_root() {
-    assert_cleans_up(&["setpriv", "--reuid", "daemon", "--regid", "daemon", "--init-groups"], "cd /");
+    assert_cleans_up(&["setpriv", "--reuid", "daemon", "--regid", "daemon", "--init-groups", "bash"], "cd /");
 }
 
 #[test]
@@ -178,7 +165,7 @@ fn updated_shell_runs_the_trap() {
     let sandbox = Sandbox::new();
     finish(Command::new("cp").arg("/bin/bash").arg(sandbox.path("bash"))).exits(0);
     let script = format!("rm bash; {TRAP}; {STEP}");
-    let job = start(&sandbox.run(&["--max-time", "5", "--stop-timeout", "1h", "a", "./bash", "-c", &script]));
+    let job = start(sandbox.run(MAX_TIME).args(["a", "./bash", "-c", &script]));
     assert_eq!(job.finish().exits(124).stdout, "cleaned\n");
 }
 
@@ -186,7 +173,7 @@ fn updated_shell_runs_the_trap() {
 fn trap_runs_if_the_caller_ignores_sigint() {
     let (sandbox, script) = (Sandbox::new(), format!("{TRAP}; {STEP}"));
     let jobs = ["bash", "dash"].map(|shell| {
-        let run = sandbox.run(&["--max-time", "5", "--stop-timeout", "12", shell, shell, "-c", &script]);
+        let run = sandbox.run(&["--max-time", "5", "--stop-timeout", "6", shell, shell, "-c", &script]);
         start(&wrapped(&["env", "--ignore-signal=INT,QUIT"], &run))
     });
     assert_eq!(jobs.map(|job| job.finish().exits(124).stdout), ["cleaned\n"; 2]);
@@ -196,7 +183,7 @@ fn trap_runs_if_the_caller_ignores_sigint() {
 fn stop_timeout_runs_the_trap() {
     let (sandbox, script) = (Sandbox::new(), format!("{TRAP}; {STEP}"));
     let jobs = ["bash", "dash"]
-        .map(|shell| start(&sandbox.run(&["--stop-timeout", "12", shell, shell, "-c", &script])));
+        .map(|shell| start(&sandbox.run(&["--stop-timeout", "6", shell, shell, "-c", &script])));
     jobs.iter().for_each(|job| job.signal(Signal::TERM));
     assert_eq!(jobs.map(|job| job.finish().exits(0).stdout), ["cleaned\n"; 2]);
 }
@@ -208,7 +195,10 @@ fn revocation_and_outage_run_the_trap() {
     let jobs = fleets.each_ref().map(|fleet| start(&on(fleet, &arguments)));
     let _revoke = Process::start(on(&fleets[0], &["revoke", "a"]));
     fleets[1].iter().for_each(RedisServer::kill);
-    assert_eq!(jobs.map(|job| job.finish().exits(75).stdout), ["cleaned\n"; 2]);
+
+    for (job, cause) in jobs.into_iter().zip(["was revoked", "could not be renewed"]) {
+        assert_eq!(job.finish().exits(75).reports(cause).stdout, "cleaned\n");
+    }
 }
 
 #[test]
@@ -225,10 +215,8 @@ worker.wait(1000)";
         &["dash", "-c", script],
         &["sh", "-c", r#"trap : TERM; python3 -c "$0" "$1""#, server],
     ] {
-        let sandbox = Sandbox::new();
-        let leader = start(sandbox.redlock("elect", CHECK).args(service).arg(worker));
-        sandbox.write("broken", "");
-        assert_eq!(leader.finish().exits(75).stdout, "drained\n", "{service:?}");
+        let output = output_after_a_failed_check(&Sandbox::new(), &[service, &[worker]].concat());
+        assert_eq!(output, "drained\n", "{service:?}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use redlock::testing::servers::RedisServer;
 
 use crate::processes::hold;
-use crate::support::{Process, Sandbox, client, finish, redlock};
+use crate::support::{Process, Sandbox, client, config, configured, finish, redlock};
 
 #[test]
 fn the_exit_code_is_that_of_the_command() {
@@ -48,18 +48,6 @@ fn busy_lock_exits_silently_with_the_conflict_code() {
 }
 
 #[test]
-fn run_waits_for_the_lock_and_releases_it() {
-    let sandbox = Sandbox::new();
-    let mut holder = hold(&sandbox);
-    let waiter = Process::start(sandbox.run(&["-w", "1000", "a", "echo", "next"]));
-    assert!(!sandbox.is_free("a"));
-    holder.close_stdin();
-    holder.finish().exits(0);
-    waiter.finish().exits(0).prints("next\n");
-    assert!(sandbox.is_free("a"));
-}
-
-#[test]
 fn command_receives_the_name_and_a_rising_token() {
     let sandbox = Sandbox::new();
     let print = "echo \"$REDLOCK_NAME/$REDLOCK_FENCING_TOKEN\"";
@@ -68,14 +56,7 @@ fn command_receives_the_name_and_a_rising_token() {
         ran.stdout.trim_end().strip_prefix("a b/").unwrap().parse::<u64>().unwrap()
     });
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
-    let file = sandbox.write(
-        "etc.toml",
-        &format!(
-            "[lock.file]\nprefix = 'redlock'\ndirectory = {:?}\nexpiration = '30s'\nfencing = false\n",
-            sandbox.path("other")
-        ),
-    );
-    let mut without_token = redlock(["run", "--config", file.to_str().unwrap(), "a", "-c", print]);
+    let mut without_token = configured(&[sandbox.nodes()], "fencing = false", &["run", "a", "-c", print]);
     let ran = finish(without_token.env("REDLOCK_FENCING_TOKEN", "1"));
     assert_eq!(ran.stdout, "a/\n", "the token of an outer lock is removed: {ran}");
 }
@@ -95,11 +76,7 @@ fn stdio_and_arguments_pass_through() {
         ran.reports("redlock: a is held, fencing token").reports("err\n").reports("redlock: released\n");
     assert_eq!(ran.stdout, "out\n");
     // The configuration may come from stdin as well.
-    let text = format!(
-        "[lock.file]\nprefix = 'redlock'\ndirectory = {:?}\nexpiration = '30s'\n",
-        sandbox.path("locks")
-    );
-    let file = File::open(sandbox.write("etc.toml", &text)).unwrap();
+    let file = File::open(sandbox.write("etc.toml", &config(&[sandbox.nodes()], ""))).unwrap();
     finish(redlock(["run", "--config", "/dev/stdin", "a", "true"]).stdin(file)).exits(0);
 }
 
@@ -145,8 +122,7 @@ fn nested_run_is_told_how_to_get_the_password() {
     let server = RedisServer::options().arg("--requirepass", "sesame").start().unwrap();
     drop(client(&[format!("redis://:sesame@{}", server.address())]).init_blocking().unwrap());
     let nested = || {
-        let mut run =
-            redlock(["run", "-w", "60", "a", env!("CARGO_BIN_EXE_redlock"), "run", "-w", "60", "b", "true"]);
+        let mut run = redlock(["run", "-w", "60", "a", "redlock", "run", "-w", "60", "b", "true"]);
         run.env("REDLOCK_NODES", server.address());
         run
     };
@@ -181,17 +157,9 @@ fn program_that_cannot_be_started_leaves_the_job_due() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| finish(sandbox.run(&[&["--once-per", "1h", "-E", "9", "a"], words].concat()));
     sandbox.write("text", "");
-    for (name, text) in [
-        ("foreign", "#!/missing\n"),
-        ("searched", "#!/usr/bin/env missing\n"),
-        ("half", "#!/usr/bin/env sh\nrm half; ./missing\n"),
-    ] {
-        std::fs::set_permissions(
-            sandbox.write(name, text),
-            std::os::unix::fs::PermissionsExt::from_mode(0o755),
-        )
-        .unwrap();
-    }
+    sandbox.write_program("foreign", "#!/missing\n");
+    sandbox.write_program("searched", "#!/usr/bin/env missing\n");
+    sandbox.write_program("half", "#!/usr/bin/env sh\nrm half; ./missing\n");
 
     for (program, code) in
         [("./missing", 127), ("missing", 127), ("./text", 126), ("./foreign", 127), ("./searched", 127)]

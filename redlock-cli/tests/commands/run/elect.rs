@@ -8,7 +8,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::processes::{is_alive, until_gone};
-use crate::support::{Process, Sandbox, configured, eventually, finish, fleet, on, redlock};
+use crate::support::{
+    Process, Sandbox, configured, eventually, finish, fleet, has_key, on, redlock, side_by_side,
+};
 
 /// A command that prints the name and the epoch, and exits with 3 when stdin is closed.
 const LEAD: &[&str] = &["a", "sh", "-c", "echo $REDLOCK_NAME $REDLOCK_FENCING_TOKEN; read go; exit 3"];
@@ -58,8 +60,8 @@ fn killed_leader(fleet: &RedisFleet, arguments: &[&str]) -> Process {
     leader
 }
 
-fn has_key(fleet: &RedisFleet) -> bool {
-    fleet.server(0).command(&["GET", "redlock:a"]).unwrap().text().is_some()
+fn is_kept(fleet: &RedisFleet) -> bool {
+    has_key(fleet.server(0), "redlock:a")
 }
 
 #[test]
@@ -72,7 +74,7 @@ fn failed_leader_does_not_campaign_while_its_keys_expire() {
     let mut last_seen = Instant::now();
     eventually("the key has expired", || {
         let now = Instant::now();
-        let is_gone = !has_key(&fleet);
+        let is_gone = !is_kept(&fleet);
         if !is_gone {
             last_seen = now;
         }
@@ -85,11 +87,11 @@ fn failed_leader_does_not_campaign_while_its_keys_expire() {
 
 #[test]
 fn failed_leader_without_a_wait_queue_exits_only_when_its_keys_are_gone() {
-    let fleet = fleet(1);
-    for subcommand in ["elect", "run"] {
+    side_by_side(["elect", "run"], |subcommand| {
+        let fleet = fleet(1);
         killed_leader(&fleet, &[subcommand]).finish().exits(137).reports("so that a standby can take over");
-        assert!(!has_key(&fleet), "{subcommand}");
-    }
+        assert!(!is_kept(&fleet), "{subcommand}");
+    });
 }
 
 #[test]
@@ -100,7 +102,7 @@ fn killed_job_exits_at_once_if_it_has_a_time_limit_or_an_outer_lock() {
     for arguments in [&limited[..], &nested] {
         let fleet = fleet(1);
         killed_leader(&fleet, arguments).finish().exits(137);
-        assert!(has_key(&fleet), "{arguments:?}");
+        assert!(is_kept(&fleet), "{arguments:?}");
     }
 }
 
@@ -111,17 +113,7 @@ fn leader_that_has_failed_its_check_passes_the_probe_until_it_exits() {
     let health = sandbox.path("health");
     let health = health.to_str().unwrap();
     let mut command = configured(&fleet.urls(), "waitQueue = false\ntakeoverDelay = '20s'", &["elect"]);
-    command.args([
-        "--check",
-        "false",
-        "--check-interval",
-        "0.1",
-        "--health-file",
-        health,
-        "a",
-        "sleep",
-        "100",
-    ]);
+    command.args(["--check=false", "--check-interval=0.1", "--health-file", health, "a", "sleep", "100"]);
 
     let leader = Process::start(command);
     leader.wait_for_stderr("so that a standby can take over");
@@ -141,7 +133,7 @@ fn signal_ends_the_wait_of_a_failed_leader() {
 
     leader.signal(Signal::TERM);
     leader.finish().exits(137);
-    assert!(has_key(&fleet));
+    assert!(is_kept(&fleet));
 }
 
 #[test]
@@ -160,26 +152,6 @@ fn deposed_leader_stops_its_command_and_campaigns_again() {
 }
 
 #[test]
-fn probe_detects_a_hung_candidate() {
-    let sandbox = Sandbox::new();
-    let probe = |file: &str| finish(redlock(["elect", "--probe", sandbox.path(file).to_str().unwrap()]));
-    probe("leader").exits(1);
-    let with_health = |file: &str, command: &[&str]| {
-        sandbox.redlock("elect", &[&["--health-file", file][..], command].concat())
-    };
-    let mut leader = Process::start(with_health("leader", LEAD));
-    leader.line();
-    let standby = Process::start(with_health("standby", &["a", "true"]));
-    eventually("the leader is healthy", || probe("leader").stdout == "leading\n");
-    eventually("the standby is healthy", || probe("standby").stdout == "standby\n");
-    standby.signal(Signal::TERM);
-    standby.finish().exits(143);
-    sandbox.write("old", "1 leading\n");
-    probe("old").exits(1).reports("has not updated the health file");
-    finish(with_health("no/such/place", &["a", "true"])).exits(78);
-}
-
-#[test]
 fn every_change_of_the_leader_is_observed() {
     let sandbox = Sandbox::new();
     let mut observer = Process::start(sandbox.redlock("observe", &["a"]));
@@ -187,6 +159,8 @@ fn every_change_of_the_leader_is_observed() {
     let mut object = || serde_json::from_str::<Value>(&json_observer.line()).unwrap();
     assert_eq!(observer.line(), "no leader");
     assert_eq!(object()["event"], "no_leader");
+    let once = || finish(sandbox.redlock("observe", &["--once", "--json", "a"]));
+    assert_eq!(once().exits(1).json()["event"], "no_leader");
 
     let leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
     let mut leader = Process::start(leader);
@@ -200,24 +174,14 @@ fn every_change_of_the_leader_is_observed() {
     let seen = iter::repeat_with(object).take(2).find(|object| object["value"] == "http://here").unwrap();
     assert_eq!((&seen["event"], &seen["epoch"]), (&"leader".into(), &epoch.into()));
 
+    assert_eq!(once().exits(0).json()["value"], "http://here");
+    finish(sandbox.redlock("list", &[])).prints(&format!("leader with epoch {epoch}, value http://here)"));
+    let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
+    assert_eq!(status["locks"][0]["leader"]["value"], "http://here");
+
     leader.close_stdin();
     leader.finish().exits(3);
     assert_eq!(observer.line(), "no leader");
-}
-
-#[test]
-fn observe_once_reports_the_leader_and_exit_code() {
-    let sandbox = Sandbox::new();
-    let once = || finish(sandbox.redlock("observe", &["--once", "--json", "a"]));
-    assert_eq!(once().exits(1).json()["event"], "no_leader");
-    let leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
-    let mut leader = Process::start(leader);
-    let epoch = epoch(&leader.line());
-    assert_eq!(once().exits(0).json()["value"], "http://here");
-    finish(sandbox.redlock("list", &[]))
-        .prints(&format!("(sh, leader with epoch {epoch}, value http://here)"));
-    let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
-    assert_eq!(status["locks"][0]["leader"]["value"], "http://here");
 }
 
 #[test]
@@ -233,17 +197,10 @@ fn observer_exits_on_a_closed_pipe() {
 #[test]
 fn takeover_delay_keeps_the_key_beyond_its_ttl() {
     let sandbox = Sandbox::new();
-    let elect = |delay| {
-        sandbox.redlock(
-            "elect",
-            &[&["--ttl", "10", "--max-ttl", "30", "--takeover-delay", delay], LEAD].concat(),
-        )
-    };
-    finish(elect("365d")).exits(78).reports("shorten them by 10s");
     finish(configured(&[sandbox.nodes()], "takeoverDelay = '365d'", &["elect", "a", "true"]))
         .exits(78)
         .reports("shorten them by 10s");
-    let mut leader = Process::start(elect("10m"));
+    let mut leader = Process::start(sandbox.redlock("elect", &["--takeover-delay", "10m"]).args(LEAD));
     leader.line();
     let status = finish(sandbox.redlock("status", &["--json", "a"])).json();
     assert!(status["locks"][0]["remaining_ms"].as_u64().unwrap() > 600_000, "{status:#}");

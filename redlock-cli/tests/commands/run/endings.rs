@@ -140,11 +140,13 @@ fn owner(fleet: &RedisFleet, name: &str) -> Option<String> {
 }
 
 #[test]
-fn job_that_exits_releases_at_once() {
-    let mut table = Table::start(BOTH, "", &[]);
-    table.holders.iter_mut().for_each(|holder| holder.process.close_stdin());
-    table.await_jobs();
-    table.assert_keys(Keys::Released);
+fn job_that_exits_by_itself_releases_at_once() {
+    for (subcommands, job) in [(BOTH, JOB), (&["run"], &["sh", "-c", "echo $$; cat; exit 3"])] {
+        let mut table = Table::start_with(subcommands, "", &[], job, |command| command);
+        table.holders.iter_mut().for_each(|holder| holder.process.close_stdin());
+        table.await_exits();
+        table.assert_keys(Keys::Released);
+    }
 }
 
 #[test]
@@ -178,15 +180,6 @@ fn job_that_is_stopped_and_exits_with_0_releases_at_once() {
 }
 
 #[test]
-fn job_that_fails_by_itself_releases_at_once() {
-    let failing = ["sh", "-c", "echo $$; cat; exit 3"];
-    let mut table = Table::start_with(&["run"], "", &[], &failing, |command| command);
-    table.holders.iter_mut().for_each(|holder| holder.process.close_stdin());
-    table.await_exits();
-    table.assert_keys(Keys::Released);
-}
-
-#[test]
 fn stop_signal_to_the_command_alone_delays_only_the_next_job() {
     let table = Table::start(BOTH, "", &[]);
     table.holders.iter().for_each(|holder| send(holder.job, Signal::TERM));
@@ -196,19 +189,13 @@ fn stop_signal_to_the_command_alone_delays_only_the_next_job() {
 
 #[test]
 fn job_that_somebody_else_kills_delays_the_next_holder() {
-    let table = Table::start(BOTH, "", &[]);
-    table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
-    table.await_exits();
-    table.assert_keys(Keys::Delayed);
-}
-
-#[test]
-fn job_that_is_killed_behind_a_shell_delays_the_next_holder() {
-    let script = ["sh", "-c", "sh -c 'echo $$; exec cat'; exit $?"];
-    let table = Table::start_with(BOTH, "", &[], &script, |command| command);
-    table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
-    table.await_exits();
-    table.assert_keys(Keys::Delayed);
+    let behind_a_shell = &["sh", "-c", "sh -c 'echo $$; exec cat'; exit $?"];
+    for job in [JOB, behind_a_shell] {
+        let table = Table::start_with(BOTH, "", &[], job, |command| command);
+        table.holders.iter().for_each(|holder| send(holder.job, Signal::KILL));
+        table.await_exits();
+        table.assert_keys(Keys::Delayed);
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::support::{Process, Sandbox, eventually, wrapped};
+use crate::support::{Process, Sandbox, eventually, side_by_side, wrapped};
 
 /// The limit in seconds. Steps get their signal after half of it, and all others after nine tenths.
 const LIMIT: &str = "12";
@@ -44,23 +44,19 @@ signal.signal(signal.SIGTERM, lambda *_: os.kill(pid, signal.SIGTERM))
 os.waitpid(pid, 0)";
 
 fn assert_all_drain(shell: &str, start: fn(Command) -> Process) {
-    let leaders = SCRIPTS.iter().map(|(script, drain)| {
+    side_by_side(SCRIPTS, |(script, drain)| {
         let sandbox = Sandbox::new();
         let script = script.replace("SERVICE", &format!("python3 -SIc \"$0\" {drain}"));
         let leader =
             start(sandbox.redlock("elect", &["--stop-timeout", LIMIT, "a", shell, "-c", &script, SERVICE]));
         eventually("the service runs", || sandbox.path("ready").exists());
-        (script, sandbox, leader)
-    });
-    let leaders: Vec<_> = leaders.collect();
 
-    leaders.iter().for_each(|(_, _, leader)| leader.signal(Signal::TERM));
+        leader.signal(Signal::TERM);
 
-    for (script, sandbox, leader) in leaders {
         let ended = leader.finish();
         let result = std::fs::read_to_string(sandbox.path("result")).unwrap_or_default();
         assert_eq!(result, "drained", "{shell}: {script}: {ended}");
-    }
+    });
 }
 
 #[test]

@@ -30,7 +30,7 @@ const NESTED: &[&str] = &["unshare", "--pid", "--fork"];
 
 fn job(sandbox: &Sandbox, subcommand: &str, habits: &str) -> Command {
     let script = format!("python3 -c \"$0\" {habits}; exit");
-    sandbox.redlock(subcommand, &["--grace", "2", "a", "sh", "-c", &script, WORKER])
+    sandbox.redlock(subcommand, &["--ttl", "6", "--grace", "2", "a", "sh", "-c", &script, WORKER])
 }
 
 /// Runs a command without privileges under `hidepid`. The namespace lasts until stdin is closed.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock_testkit::network::{Network, Treatment};
 
-use crate::support::{Process, Sandbox, fleet, redlock};
+use crate::support::{Process, Sandbox, fleet, with_file};
 
 /// With a TTL of 10 s and a grace of 4 s, a command needs more than 6 s of validity.
 const DELAY: Duration = Duration::from_millis(4_100);
@@ -26,10 +26,9 @@ fn assert_starts_no_command(subcommand: &str, await_refusal: impl FnOnce(Process
     let sandbox = Sandbox::new();
     let url = server.url().replace(&server.address(), &network.proxy(0, 0).reached_at());
     let config = format!("[lock.redlock]\nnodes = [{url:?}]\nnodeTimeout = '10s'\nconnectTimeout = '10s'");
-    let mut command = redlock([subcommand, "--ttl", "10", "--grace", "4", "job", "touch"]);
-    command.arg(sandbox.path("started")).env("REDLOCK_CONFIG", sandbox.write("etc.toml", &config));
+    let mut command = with_file(&config, &[subcommand, "--ttl", "10", "--grace", "4", "job", "touch"]);
 
-    await_refusal(Process::start(command));
+    await_refusal(Process::start(command.arg(sandbox.path("started"))));
 
     assert!(!sandbox.path("started").exists());
 }

@@ -190,6 +190,22 @@ const GROUPS: &[Row] = &[
     ("locked sh -c 'echo | foreground | cat'", &[See("foreground=1"), SUCCESS]),
 ];
 
+/// A script or another wrapper calls `redlock run`, or the command changes its own state.
+const SCRIPTS: &[Row] = &[
+    (
+        "sh -c 'locked sh -c \"foreground; ask\"; ask'",
+        &[See("foreground=1"), ASKS, PASSWORD, ASKS, PASSWORD, SUCCESS],
+    ),
+    ("sh -c 'echo | locked ask; ask'", &[ASKS, PASSWORD, See("got secret"), ASKS, PASSWORD, SUCCESS]),
+    (
+        "sh -c 'trap : INT; locked sh -c \"echo a runs; exec \\$WRAPPER true\"; exit'",
+        &[RUNS, CTRL_C, INTERRUPTED],
+    ),
+    ("sh -c 'trap : INT; locked timeout 1000 work a; exit'", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("echo | locked bash -c 'work a; work b'", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("locked sh -c 'kill -STOP $$; exit 3'", &[See("Stopped"), PROMPT, FG, See("code=3>>")]),
+];
+
 /// Takes the steps of each row, without a comparison.
 fn follow(rows: &[Row], wrapper: Wrapper) {
     for (line, steps) in rows {
@@ -259,6 +275,33 @@ fn command_has_a_group_of_its_own() {
 }
 
 #[test]
+fn script_keeps_its_terminal_and_its_keys() {
+    follow(SCRIPTS, Wrapper::Run);
+}
+
+#[test]
+fn long_wait_is_explained_and_suspension_keeps_the_lock() {
+    let steps = [Hold, See("redlock: waits: a is held by "), Release, RUNS, CTRL_Z, SUSPENDED];
+    let try_lock = [Type("${WRAPPER% a} -n a true\n"), See("code=1>>"), FG, END, SUCCESS];
+    screen("bash", Wrapper::Run, "locked work a", &[&steps[..], &try_lock].concat());
+}
+
+#[test]
+fn ctrl_z_is_ignored_without_a_shell() {
+    let line = "exec sh -c 'trap - TSTP; locked work a; echo went on; read line'";
+    for wrapper in [
+        Wrapper::Run,
+        #[cfg(linux_side)] // The portable side refuses the option.
+        Wrapper::Foreground("run"),
+        #[cfg(linux_side)]
+        Wrapper::Foreground("elect"),
+    ] {
+        // The command must still be running when the key arrives, and not just be exiting.
+        screen("dash", wrapper, line, &[RUNS, CTRL_Z, Feed("on"), See("fed on"), END, See("went on")]);
+    }
+}
+
+#[test]
 fn rollback_and_pause_end_normally() {
     follow(THIRD_PARTIES, Wrapper::Flock);
     follow(THIRD_PARTIES, Wrapper::Run);
@@ -301,17 +344,6 @@ fn command_before_a_filter_starts_in_the_foreground() {
 }
 
 #[test]
-fn caller_that_reads_keeps_the_terminal_after_fg() {
-    let line = "bash -c 'locked sh -c \"echo >cue; read end <food\" <&0 & read go <cue; ask; wait'";
-    let steps = [See("Stopped"), PROMPT, Stopped, FG, ASKS, PASSWORD, See("got secret"), END, SUCCESS];
-    screen("bash", Wrapper::Run, line, &steps);
-
-    // The manual's advice for such a caller.
-    let steps = [ASKS, PASSWORD, See("got secret"), END, SUCCESS];
-    screen("bash", Wrapper::Run, &line.replace("<&0", "</dev/null"), &steps);
-}
-
-#[test]
 fn command_that_handles_ctrl_c_decides_the_exit_code() {
     let line = "locked sh -c 'trap \"exit 5\" INT; work a'";
     screen("bash", Wrapper::Flock, line, &[RUNS, CTRL_C, INTERRUPTED]);
@@ -330,6 +362,7 @@ fn worker_of_a_suspended_job_dies_with_the_keeper() {
     let steps =
         [RUNS, CTRL_Z, SUSPENDED, kill, See("was killed, and the command with it"), Type("wait\n"), PROMPT];
     screen("bash", Wrapper::Run, line, &steps);
+    screen("bash", Wrapper::Foreground("run"), line, &steps);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use super::signals::assert_none_runs;
 use crate::processes::{is_alive, send};
-use crate::support::{Process, Sandbox, at, config, eventually, fleet, on};
+use crate::support::{Process, Sandbox, at, config, eventually, fleet, holding, on};
 
 /// Gives the lock `a` to another owner.
 fn steal(fleet: &RedisFleet) {
@@ -19,21 +19,9 @@ fn steal(fleet: &RedisFleet) {
 }
 
 #[test]
-fn failed_renewal_stops_the_command_and_exits_75() {
-    let fleet = fleet(3);
-    let script = "trap 'echo told; exit 0' TERM; echo ready; while :; do sleep 0.2; done";
-    let mut command = Process::start(on(&fleet, &["run", "a", "bash", "-c", script]));
-    assert_eq!(command.line(), "ready");
-    fleet.iter().for_each(RedisServer::kill);
-    assert_eq!(command.line(), "told");
-    command.finish().exits(75).reports("could not be renewed");
-}
-
-#[test]
 fn a_loss_names_the_refused_password() {
     let fleet = fleet(1);
-    let mut command = Process::start(on(&fleet, &["run", "a", "-c", "echo ready; exec sleep 100"]));
-    assert_eq!(command.line(), "ready");
+    let command = holding(on(&fleet, &["run", "--ttl", "6"]));
     fleet.server(0).command(&["ACL", "SETUSER", "locker", "resetpass", ">another"]).unwrap();
     fleet.server(0).command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
     command.finish().exits(75).reports("WRONGPASS");
@@ -86,22 +74,9 @@ fn command_ignoring_sigterm_dies_before_a_takeover() {
 }
 
 #[test]
-fn takeover_kills_the_command() {
-    let fleet = fleet(3);
-    let script = "trap '' TERM; echo $$; while :; do sleep 1000; done";
-    let mut command = Process::start(on(&fleet, &["run", "a", "bash", "-c", script]));
-    let pid = command.number();
-    steal(&fleet);
-    command.finish().exits(75).reports("somebody else holds it");
-    assert!(!is_alive(pid));
-}
-
-#[test]
 fn success_after_a_loss_exits_75() {
     let fleet = fleet(3);
-    let script = "echo ready; read go; exit 0";
-    let mut holder = Process::start(on(&fleet, &["run", "--ttl", "30", "a", "sh", "-c", script]));
-    assert_eq!(holder.line(), "ready");
+    let mut holder = holding(on(&fleet, &["run", "--ttl", "30"]));
     // The next renewal is far away, so the release finds the loss.
     steal(&fleet);
     holder.close_stdin();

@@ -2,7 +2,7 @@
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
-use crate::support::{Finished, Process, finish, fleet, on, unguarded, wrapped};
+use crate::support::{Finished, Process, Sandbox, finish, fleet, holding, on, unguarded, wrapped};
 
 fn run(fleet: &RedisFleet, options: &[&str]) -> Finished {
     finish(on(fleet, &[&["run"], options, &["a", "echo", "done"]].concat()))
@@ -67,7 +67,7 @@ fn lack_of_file_descriptors_is_named() {
 
 #[test]
 fn lack_of_file_descriptors_is_no_wrong_setting() {
-    let sandbox = crate::support::Sandbox::new();
+    let sandbox = Sandbox::new();
     let limited = |limit: u32, command| finish(wrapped(&["prlimit", &format!("--nofile={limit}")], &command));
     for limit in 5..9 {
         limited(limit, sandbox.redlock("status", &[])).exits(1).reports("open files");
@@ -83,9 +83,7 @@ fn lack_of_file_descriptors_is_no_wrong_setting() {
 fn unconfirmed_release_gets_one_line() {
     for (subcommand, dead, lines) in [("run", 1, 0), ("run", 2, 1), ("elect", 2, 1)] {
         let fleet = fleet(3);
-        let mut job =
-            Process::start(on(&fleet, &[subcommand, "--ttl", "30", "a", "sh", "-c", "echo held; read go"]));
-        assert_eq!(job.line(), "held");
+        let mut job = holding(on(&fleet, &[subcommand, "--ttl", "30"]));
         fleet.iter().take(dead).for_each(RedisServer::kill);
         job.say("go");
         let ran = job.finish().exits(0);
@@ -98,9 +96,7 @@ fn unconfirmed_release_describes_each_node_once() {
     for subcommand in ["run", "elect"] {
         let fleet = fleet(3);
         fleet.server(0).kill();
-        let arguments = [subcommand, "-v", "--ttl", "30", "a", "sh", "-c", "echo held; read go"];
-        let mut job = Process::start(on(&fleet, &arguments));
-        assert_eq!(job.line(), "held");
+        let mut job = holding(on(&fleet, &[subcommand, "-v", "--ttl", "30"]));
         fleet.server(1).kill();
         job.say("go");
         let ran =

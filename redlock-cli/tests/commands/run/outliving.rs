@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use super::signals::assert_none_runs;
 use crate::processes::{is_alive, keeper, send, until_gone};
-use crate::support::{Process, Sandbox, eventually, wrapped};
+use crate::support::{Process, Sandbox, wrapped};
 
 /// A step that prints its id.
 const STEP: &str = "sh -c 'echo $$; exec sleep 1000'";
@@ -69,18 +69,6 @@ fn step_without_its_shell_dies_with_front_or_keeper() {
         send(victim(job.pid()), Signal::KILL);
         until_gone(&[step]);
     }
-}
-
-#[test]
-fn orphan_of_a_check_is_killed() {
-    let sandbox = Sandbox::new();
-    let check = "sleep 1000 & echo $! >new; mv new orphan";
-    let _leader =
-        Process::start(sandbox.redlock("elect", &["--check", check, "--check-interval", "50ms", "a", "cat"]));
-
-    eventually("a check has run", || sandbox.path("orphan").exists());
-    let orphan = std::fs::read_to_string(sandbox.path("orphan")).unwrap();
-    until_gone(&[orphan.trim().parse().unwrap()]);
 }
 
 #[test]

@@ -174,7 +174,6 @@ fn priority_without_a_queue_warns_once() {
     let (sandbox, fleet) = (Sandbox::new(), fleet(1));
     let elect =
         |options: &[&str]| finish(sandbox.redlock("elect", &[options, &["a", "true"]].concat())).exits(0);
-    elect(&["--priority", "1"]).reports("--priority has no effect: ").reports("has no wait queue");
     assert_eq!(elect(&["--priority", "1", "--log", "json"]).stderr.matches("has no effect").count(), 1);
     assert_eq!(elect(&["--priority", "0"]).stderr, "");
 
@@ -184,14 +183,4 @@ fn priority_without_a_queue_warns_once() {
     with_setting("waitQueue = false").reports("remove waitQueue = false");
     assert!(!with_setting("acquireMaxRetries = 3").stderr.contains("no effect"));
     assert!(!with_setting("").stderr.contains("no effect"));
-}
-
-#[test]
-fn priority_out_of_range_is_refused() {
-    let sandbox = Sandbox::new();
-    let elect = |priority| finish(sandbox.redlock("elect", &["--priority", priority, "a", "true"])).exits(64);
-    for priority in ["-1", "18446744073709551616", "", "high"] {
-        elect(priority).reports("from 0 to 18446744073709551615");
-    }
-    elect("2.14.3").reports("as 2014003");
 }

@@ -32,10 +32,12 @@ const SERVE: &str = "echo up; read go";
 fn only_the_leader_is_leading() {
     let sandbox = Sandbox::new();
     leading(&sandbox, "leader").exits(1).reports("No such file");
+    liveness(&sandbox, "leader").exits(1);
     let mut first = leader(&sandbox, &[], SERVE);
+    assert_eq!(liveness(&sandbox, "leader").exits(0).stdout, "leading\n");
     finish(redlock(["leading", "--ready"]).arg(sandbox.path("leader"))).exits(0);
     let mut second = candidate(&sandbox, "standby", &[], SERVE);
-    eventually("the standby is healthy", || liveness(&sandbox, "standby").code == Some(0));
+    eventually("the standby is healthy", || liveness(&sandbox, "standby").stdout == "standby\n");
     leading(&sandbox, "standby").exits(1).reports("standby");
     first.close_stdin();
     assert_eq!(second.line(), "up");
@@ -43,6 +45,10 @@ fn only_the_leader_is_leading() {
     eventually("the next one leads", || leading(&sandbox, "standby").stdout == "leading\n");
     first.finish();
     liveness(&sandbox, "leader").exits(1).reports("has ended");
+
+    sandbox.write("hung", "1 leading\n");
+    liveness(&sandbox, "hung").exits(1).reports("has not updated the health file");
+    candidate(&sandbox, "no/such/place", &[], SERVE).finish().exits(78);
 }
 
 #[test]
@@ -74,7 +80,7 @@ fn both_probes_fail_after_a_crash() {
 #[test]
 fn a_frozen_leader_is_not_leading_when_the_next_one_starts() {
     let sandbox = Sandbox::new();
-    let frozen = leader(&sandbox, &["--ttl", "8"], SERVE);
+    let frozen = leader(&sandbox, &["--ttl", "6"], SERVE);
     let processes = [frozen.pid(), keeper(frozen.pid())];
     for pid in processes {
         send(pid, Signal::STOP);

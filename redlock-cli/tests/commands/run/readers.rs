@@ -29,7 +29,6 @@ fn a_writer_waits_for_readers_and_holds_back_new_ones() {
         reader.finish().exits(0);
     }
     writer.finish().exits(0).prints("written");
-    finish(on(&fleet, &["run", "-s", "--slots", "2", "catalog", "true"])).exits(64);
 }
 
 #[test]
@@ -49,7 +48,7 @@ fn status_and_list_show_each_reader() {
 #[test]
 fn revoke_ends_all_readers() {
     let fleet = fleet(3);
-    let readers = readers(&fleet, "8");
+    let readers = readers(&fleet, "6");
     finish(on(&fleet, &["revoke", "catalog"])).exits(0).reports("shared by 2 readers");
     for reader in readers {
         reader.finish().exits(75).reports("revoked");

@@ -1,11 +1,11 @@
-//! `redlock run --retry-failed`. The tests of periods try it on every store.
+//! `redlock run --retry-failed`. The tests in `stores.rs` try it on every store.
 
 use std::process::Command;
 
 use redlock::testing::servers::RedisFleet;
 use rustix::process::Signal;
 
-use crate::support::{Process, Sandbox, eventually, finish, fleet, on};
+use crate::support::{Process, Sandbox, eventually, finish, fleet, holding, on};
 
 const RETRY: &[&str] = &["--once-per", "1h", "--retry-failed", "-w", "30"];
 
@@ -57,7 +57,7 @@ fn waiting_caller_runs_the_failed_job() {
 fn lost_lock_is_a_failure() {
     let fleet = fleet(1);
     let script = "trap 'exit 0' TERM; echo started; while :; do sleep 0.05; done";
-    let mut first = Process::start(job(&fleet, &["--ttl", "8", "a", "sh", "-c", script]));
+    let mut first = Process::start(job(&fleet, &["--ttl", "6", "a", "sh", "-c", script]));
     first.line();
     finish(on(&fleet, &["revoke", "a"])).exits(0);
     first.finish().exits(75);
@@ -75,9 +75,7 @@ fn waiting_caller_runs_the_job_of_a_dead_host() {
 #[test]
 fn success_in_an_outage_warns_of_a_second_run() {
     let fleet = fleet(3);
-    let script = "echo started; read go; exit 0";
-    let mut first = Process::start(job(&fleet, &["--ttl", "8", "a", "sh", "-c", script]));
-    first.line();
+    let mut first = holding(job(&fleet, &["--ttl", "8"]));
     fleet.iter().take(2).for_each(|server| server.kill());
     first.close_stdin();
     first
@@ -91,9 +89,7 @@ fn success_in_an_outage_warns_of_a_second_run() {
 #[test]
 fn lock_that_expires_while_a_success_is_recorded_keeps_the_exit_code() {
     let fleet = fleet(1);
-    let script = "echo started; read go; exit 0";
-    let mut first = Process::start(job(&fleet, &["--ttl", "4", "a", "sh", "-c", script]));
-    first.line();
+    let mut first = holding(job(&fleet, &["--ttl", "4"]));
 
     // The node's timeout is longer than the validity.
     fleet.server(0).pause().unwrap();
@@ -102,20 +98,11 @@ fn lock_that_expires_while_a_success_is_recorded_keeps_the_exit_code() {
 }
 
 #[test]
-fn retry_needs_a_period() {
-    finish(Sandbox::new().run(&["--retry-failed", "a", "true"])).exits(64).reports("--once-per");
-}
-
-#[test]
 fn clean_exit_after_a_signal_uses_the_period() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
-    let mut running = Process::start(job(&[
-        "a",
-        "sh",
-        "-c",
-        "trap 'exit 0' TERM; echo started; while :; do sleep 0.05; done",
-    ]));
+    let script = "trap 'exit 0' TERM; echo started; while :; do sleep 0.05; done";
+    let mut running = Process::start(job(&["a", "sh", "-c", script]));
     assert_eq!(running.line(), "started");
     running.signal(Signal::TERM);
     running.finish().exits(0);

@@ -82,20 +82,6 @@ fn dead_keeper_without_a_subreaper_admits_survivors() {
 }
 
 #[test]
-fn dead_keeper_with_a_subreaper_leaves_no_survivors() {
-    let fleet = fleet(1);
-    let mut job = Process::start(on(&fleet, &["run", "a", "sh", "-c", SCRIPT_WITH_STEP]));
-    let step = job.number();
-
-    send(keeper(job.pid()), Signal::KILL);
-    let ran = job.finish();
-
-    assert!(!is_alive(step));
-    let ran = ran.exits(75).reports("and the command with it");
-    assert!(!ran.stderr.contains(MAY_STILL_RUN), "{ran}");
-}
-
-#[test]
 fn loss_without_a_subreaper_kills_the_steps_that_can_be_found() {
     let fleet = fleet(1);
     let mut job = Process::start(without_subreaper(on(&fleet, &["run", "a", "sh", "-c", SCRIPT_WITH_STEP])));

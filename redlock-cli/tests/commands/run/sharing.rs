@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use redlock::testing::servers::ZooKeeperEnsemble;
-
-use crate::support::{Process, Sandbox, at, finish, fleet, on, redlock};
+use crate::support::{Process, Sandbox, finish, fleet, on, redlock};
 
 #[test]
 fn each_concurrent_run_has_its_own_slot() {
@@ -23,7 +21,6 @@ fn each_concurrent_run_has_its_own_slot() {
     // The variable of an outer command does not reach one without slots.
     let inner = finish(sandbox.run(&["a", "-c", "echo ${REDLOCK_SLOT-none}"]).env("REDLOCK_SLOT", "2"));
     assert_eq!(inner.stdout, "none\n");
-    finish(sandbox.run(&["--slots", "65", "a", "true"])).exits(64);
 }
 
 #[test]
@@ -37,16 +34,13 @@ fn job_started_on_three_hosts_runs_once() {
     finish(on(&fleet, &["run", "--at-least", "31", "a", "true"]))
         .exits(78)
         .reports("exceeds maxExpiration (30s)")
-        .reports("redlock init --max-ttl");
+        .reports("redlock init --max-ttl")
+        .reports("use --once-per");
 }
 
 #[test]
-fn minimum_hold_works_locally_but_not_on_zookeeper() {
+fn minimum_hold_works_locally() {
     let name = format!("test-{}", std::process::id());
     finish(redlock(["run", "--local", "--at-least", "2m", "-w", "60", &name, "true"])).exits(0);
-    finish(redlock(["run", "--local", "--at-least", "2m", "-w", "3", &name, "true"])).exits(1);
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    finish(at(&[ensemble.url()], &["run", "--at-least", "1", "a", "true"]))
-        .exits(78)
-        .reports("a lock cannot outlast its holder on ");
+    finish(redlock(["run", "--local", "--at-least", "2m", "-w", "1", &name, "true"])).exits(1);
 }

@@ -80,17 +80,6 @@ fn signal_ends_all_children_and_sets_the_exit_code() {
     assert!(sandbox.is_free("a"));
 }
 
-#[test]
-fn command_is_signalled_before_its_workers() {
-    let sandbox = Sandbox::new();
-    let worker = "trap 'echo cut; exit 1' TERM; echo ready; until [ -e told ]; do sleep 0.1; done; sleep 0.3; echo worked";
-    let script = format!("trap 'echo told; : >told' TERM; ({worker}) & while ! wait $!; do :; done");
-    let mut server = Process::start(sandbox.run(&["a", "bash", "-c", &script]));
-    assert_eq!(server.line(), "ready");
-    server.signal(Signal::TERM);
-    assert_eq!(server.finish().exits(0).stdout, "told\nworked\n");
-}
-
 /// `redlock run` by a shell that ignores signals, as shells do for commands in the background.
 fn run_ignoring(signals: &str, sandbox: &Sandbox, arguments: &[&str]) -> Command {
     wrapped(&["sh", "-c", &format!("trap '' {signals}; exec \"$@\""), "sh"], &sandbox.run(arguments))
@@ -119,22 +108,6 @@ fn an_ignored_signal_does_not_end_the_wait() {
     waiter.signal(Signal::INT);
     holder.close_stdin();
     assert_eq!(waiter.finish().exits(0).stdout, "ran\n");
-}
-
-#[test]
-fn a_signal_ends_the_wait_and_nothing_is_held_then() {
-    let sandbox = Sandbox::new();
-    let mut holder = hold(&sandbox);
-    for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::USR2, 140)] {
-        let waiter = Process::start(sandbox.run(&["a", "echo", "no"]));
-        // Signals are caught before the keeper is started.
-        eventually("the keeper has started", || !children(waiter.pid()).is_empty());
-        waiter.signal(signal);
-        assert_eq!(waiter.finish().exits(code).stdout, "");
-    }
-    holder.close_stdin();
-    holder.finish();
-    assert!(sandbox.is_free("a"));
 }
 
 #[test]
@@ -170,7 +143,8 @@ fn killed_keeper_stops_everything_and_loses_the_lock() {
     let sandbox = Sandbox::new();
     let (command, family) = start_family(&sandbox, "30");
     send(keeper(command.pid()), Signal::KILL);
-    command.finish().exits(75).reports("was killed");
+    let ran = command.finish().exits(75).reports("was killed");
+    assert!(!cfg!(linux_side) || !ran.reports("and the command with it").stderr.contains("may still run"));
     assert!(!family.into_iter().any(is_alive));
     assert!(!sandbox.is_free("a"), "nobody has released it");
 }

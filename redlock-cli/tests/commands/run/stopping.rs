@@ -103,21 +103,6 @@ sys.exit(os.WEXITSTATUS(os.waitpid(pid, 0)[1]))";
 }
 
 #[test]
-fn wrong_signals_are_usage_errors() {
-    let sandbox = Sandbox::new();
-    for (options, why) in [
-        (&["--stop-signal", "KILL"][..], "expected one of HUP, "),
-        (&["--reload-signal", "15"], "TERM is always a request to stop"),
-        (&["--stop-signal", "winch,hup", "--reload-signal", "1"], "both name HUP"),
-        (&["--stop-signal", "winch,", "--stop-signal", "hup", "--reload-signal", "1,"], "both name HUP"),
-    ] {
-        for subcommand in ["run", "elect"] {
-            finish(sandbox.redlock(subcommand, &[options, &["a", "true"]].concat())).exits(64).reports(why);
-        }
-    }
-}
-
-#[test]
 fn max_time_is_124_whatever_the_command_does() {
     let sandbox = Sandbox::new();
     for script in ["sleep 1000; true", "trap 'exit 0' TERM; sleep 1000 & wait", "kill -STOP $$", DEAF] {

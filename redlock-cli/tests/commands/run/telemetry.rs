@@ -68,7 +68,7 @@ fn text_and_json_logs_include_command_messages() {
     assert_eq!(event("round has ended")["target"], "redlock::round");
     assert_eq!(event("node is down")["node"], fleet.server(0).address());
 
-    let held = ["run", "--log", "text", "q\" reason=\"x", "-c", "echo held; exec sleep 1000"];
+    let held = ["run", "--ttl", "6", "--log", "text", "q\" reason=\"x", "-c", "echo held; exec sleep 1000"];
     let mut holder = Process::start(on(&fleet, &held));
     assert_eq!(holder.line(), "held");
     fleet.server(1).kill();

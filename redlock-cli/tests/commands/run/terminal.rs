@@ -1,10 +1,10 @@
-//! On a terminal: who is in the foreground, Ctrl-C and Ctrl-Z.
+//! Signals and lost locks on a terminal. `like_flock.rs` has the keys and prompts.
 
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::processes::{children, hold, is_suspended, send, until_gone};
+use crate::processes::{children, is_suspended, send, until_gone};
 use crate::support::{Process, Sandbox, config, eventually, finish, path};
 use crate::terminal::Terminal;
 
@@ -32,117 +32,6 @@ impl Session {
         shell.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
         Self { terminal, shell: Process::spawn(shell) }
     }
-
-    /// Waits for each text and types what follows it.
-    #[track_caller]
-    fn converse(&mut self, steps: &[(&str, &str)]) {
-        for (shown, typed) in steps {
-            self.terminal.shows(shown);
-            self.terminal.type_in(typed);
-        }
-    }
-}
-
-#[test]
-fn terminal_passes_to_the_command_and_back() {
-    let sandbox = Sandbox::new();
-    // Fields 5 and 8 are the process group and the terminal's foreground group.
-    let script = "$RUN a sh -c 'set -- $(cat /proc/$$/stat); echo foreground-$(($5 == $8)); read x; echo got-$x'; \
-                  echo code-$?; read y; echo then-$y";
-    Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[
-        ("foreground-1", "one\n"),
-        ("got-one", ""),
-        ("code-0", "two\n"),
-        ("then-two", ""),
-    ]);
-}
-
-#[test]
-fn ctrl_c_ends_command_or_wait_and_frees_the_lock() {
-    let sandbox = Sandbox::new();
-    for (options, script) in [
-        (NO_JOB_CONTROL, "$RUN a sh -c 'echo ready; exec sleep 1000'; echo code-$?"),
-        (NO_JOB_CONTROL, "$RUN a sh -c 'echo ready; exec $RUN a echo never'; echo code-$?"),
-        (
-            JOB_CONTROL,
-            "echo data | $RUN a bash -c 'sh -c \"echo ready; exec sleep 1000\"; echo never'; echo code-$?",
-        ),
-    ] {
-        // The shell gets Ctrl-C too.
-        let script = &format!("trap : INT; {script}");
-        Session::start(&sandbox, options, script).converse(&[("ready", CTRL_C), ("code-130", "")]);
-        assert!(sandbox.is_free("a"), "{script}");
-    }
-}
-
-#[test]
-fn a_command_may_handle_ctrl_c() {
-    let sandbox = Sandbox::new();
-    // The sleep is short: a signal just before it is handled only after it.
-    let script = "trap : INT; $RUN a bash -c 'trap \"echo caught; exit 5\" INT; echo ready; while :; do sleep 0.2; done'; echo code-$?";
-    Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[
-        ("ready", CTRL_C),
-        ("caught", ""),
-        ("code-5", ""),
-    ]);
-}
-
-#[test]
-fn ctrl_z_suspends_the_command_and_keeps_the_lock() {
-    let sandbox = Sandbox::new();
-    let script = "$RUN a sh -c 'echo ready; read x; echo got-$x'; echo stopped-$?; read y; echo typed-$y; fg; echo code-$?";
-    let mut session = Session::start(&sandbox, JOB_CONTROL, script);
-    session.converse(&[("ready", CTRL_Z), ("stopped-1", "mine\n")]);
-    assert!(!sandbox.is_free("a"));
-    session.converse(&[("typed-mine", "yours\n"), ("got-yours", ""), ("code-0", "")]);
-    assert!(sandbox.is_free("a"));
-}
-
-#[test]
-fn ctrl_z_is_ignored_if_no_shell_could_continue_the_command() {
-    let sandbox = Sandbox::new();
-    let script = "exec $RUN a sh -c 'echo ready; read x; echo got-$x'";
-    Session::start(&sandbox, NO_JOB_CONTROL, script)
-        .converse(&[("ready", &format!("{CTRL_Z}on\n")), ("got-on", "")]);
-}
-
-#[test]
-fn in_the_background_the_command_leaves_the_terminal_alone() {
-    let sandbox = Sandbox::new();
-    let script = "$RUN a sh -c 'sleep 0.1; echo done' & read x; echo got-$x; wait $!; echo code-$?";
-    Session::start(&sandbox, JOB_CONTROL, script).converse(&[
-        ("done", "mine\n"),
-        ("got-mine", ""),
-        ("code-0", ""),
-    ]);
-}
-
-#[test]
-fn piped_command_can_prompt_on_the_terminal() {
-    for options in [NO_JOB_CONTROL, JOB_CONTROL] {
-        let sandbox = Sandbox::new();
-        let script = "echo data | $RUN a sh -c 'echo ready; read x </dev/tty; read y; echo got-$x-$y'; read z; echo then-$z";
-        Session::start(&sandbox, options, script).converse(&[
-            ("ready", "word\n"),
-            ("got-word-data", "mine\n"),
-            ("then-mine", ""),
-        ]);
-    }
-}
-
-#[test]
-fn on_a_terminal_a_long_wait_is_explained() {
-    let sandbox = Sandbox::new();
-    let _holder = hold(&sandbox);
-    Session::start(&sandbox, NO_JOB_CONTROL, "$RUN a true")
-        .converse(&[("redlock: waits: a is held by ", "")]);
-}
-
-#[test]
-fn command_that_suspends_itself_returns_the_terminal() {
-    let sandbox = Sandbox::new();
-    let script = "$RUN a sh -c 'kill -STOP $$; exit 3'; echo stopped-$?; fg; echo code-$?";
-    Session::start(&sandbox, JOB_CONTROL, script).converse(&[("stopped-1", ""), ("code-3", "")]);
 }
 
 /// A service that prints each signal.
@@ -181,13 +70,6 @@ fn command_gets_each_signal_once() {
 }
 
 #[test]
-fn ctrl_c_reaches_a_command_that_has_left_the_group() {
-    let sandbox = Sandbox::new();
-    let script = "trap : INT; $RUN a timeout 1000 sh -c 'echo ready; exec sleep 1000'; echo code-$?";
-    Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[("ready", CTRL_C), ("code-130", "")]);
-}
-
-#[test]
 #[cfg(linux_side)] // Only `/proc` shows which process handles a signal.
 fn clean_up_outlasts_the_wrapper_after_ctrl_c() {
     let sandbox = Sandbox::new();
@@ -196,11 +78,12 @@ fn clean_up_outlasts_the_wrapper_after_ctrl_c() {
         "trap 'trap - INT; sleep 0.3; echo cleaned; exit' INT; echo ready; while :; do sleep 0.05; done";
     sandbox.write("service", service);
     let script = "trap : INT; $RUN --grace 0.01 a xargs -a /dev/null sh service; echo code-$?";
-    Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[
-        ("ready", CTRL_C),
-        ("cleaned", ""),
-        ("code-130", ""),
-    ]);
+    let mut session = Session::start(&sandbox, NO_JOB_CONTROL, script);
+
+    session.terminal.shows("ready");
+    session.terminal.type_in(CTRL_C);
+    session.terminal.shows("cleaned");
+    session.terminal.shows("code-130");
 }
 
 #[test]
@@ -208,7 +91,9 @@ fn suspended_job_ends_with_its_shell() {
     let sandbox = Sandbox::new();
     let script = "$RUN --ttl 30 a sh -c 'echo ready; exec sleep 1000'; echo stopped; read x";
     let mut session = Session::start(&sandbox, JOB_CONTROL, script);
-    session.converse(&[("ready", CTRL_Z), ("stopped", "")]);
+    session.terminal.shows("ready");
+    session.terminal.type_in(CTRL_Z);
+    session.terminal.shows("stopped");
     let front = children(session.shell.pid())[0];
     eventually("the job is suspended", || is_suspended(front));
     session.shell.kill();

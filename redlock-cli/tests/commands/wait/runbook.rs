@@ -8,7 +8,7 @@ use std::time::Duration;
 use redlock::testing::servers::RedisFleet;
 use redlock_testkit::markdown;
 
-use crate::support::{Process, SHORT_TTL, Sandbox, client, config, path};
+use crate::support::{Process, SHORT_TTL, Sandbox, client, config, evict, fleet, path};
 
 /// The loop of the page. Its `ssh` prints the host, and waits until the test has restarted that
 /// server.
@@ -60,7 +60,7 @@ fn rolling_restart_keeps_locks_and_leader() {
             let mut script = start_loop(&sandbox, &fleet, SHORT_TTL);
             for server in &fleet {
                 assert!(asks_for_restart(&mut script), "{}", script.finish());
-                assert_eq!(super::states(&fleet), ["admitted"; 3]);
+                assert_eq!(super::states(&fleet.urls()), ["admitted"; 3]);
                 server.restart().unwrap();
                 script.say("0");
             }
@@ -76,18 +76,17 @@ fn rolling_restart_keeps_locks_and_leader() {
     let tokens: Vec<_> = results.into_iter().map(Result::unwrap).collect();
     assert!(tokens.len() > 10 && tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
     assert!(leadership.is_valid());
-    assert_eq!(super::states(&fleet), ["admitted"; 3]);
+    assert_eq!(super::states(&fleet.urls()), ["admitted"; 3]);
 }
 
 #[test]
 fn loop_stops_when_a_node_is_unusable() {
-    let (fleet, sandbox) = (crate::support::fleet(3), Sandbox::new());
+    let (fleet, sandbox) = (fleet(3), Sandbox::new());
     let mut script = start_loop(&sandbox, &fleet, Duration::from_secs(30));
     assert!(asks_for_restart(&mut script));
     // The server comes back with a setting that clients refuse.
     fleet.server(0).restart().unwrap();
-    fleet.server(0).command(&["CONFIG", "SET", "maxmemory", "100mb"]).unwrap();
-    fleet.server(0).command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).unwrap();
+    evict(fleet.server(0));
     script.say("0");
     assert!(!asks_for_restart(&mut script));
     script.finish().exits(78).reports("maxmemory-policy");

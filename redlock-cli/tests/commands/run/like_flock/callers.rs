@@ -56,6 +56,9 @@ fn suspended_caller_is_told_of_the_option() {
     // The option would not help a job in the background.
     let steps = [Stopped, FG, ASKS, PASSWORD, See("got secret"), END, SUCCESS];
     assert!(!screen("bash", Wrapper::Run, &format!("{line} &"), &steps).contains("--foreground"));
+
+    // The manual's other advice for such a caller.
+    screen("bash", Wrapper::Run, &line.replace("<&0", "</dev/null"), &steps[2..]);
 }
 
 #[test]

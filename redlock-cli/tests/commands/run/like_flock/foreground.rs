@@ -71,23 +71,6 @@ fn slow_front_reports_ctrl_c_before_the_closed_terminal() {
 }
 
 #[test]
-fn ctrl_z_is_ignored_without_a_shell() {
-    let line = "exec sh -c 'trap - TSTP; locked work a; echo went on; read line'";
-    for wrapper in [RUN, ELECT] {
-        // The command must still be running when the key arrives, and not just be exiting.
-        screen("dash", wrapper, line, &[RUNS, CTRL_Z, Feed("on"), See("fed on"), END, See("went on")]);
-    }
-}
-
-#[test]
 fn terminal_returns_from_a_killed_shell() {
     follow(&[("sh -c 'locked dash -ic \"kill -9 \\$\\$\"; ask'", ANSWERED)], RUN);
-}
-
-#[test]
-fn worker_of_a_suspended_job_dies_with_the_keeper() {
-    let line = "${WRAPPER% a} b sh -c 'trap \"\" TSTP; echo $PPID >keeper; work a; :'";
-    let kill = Type("kill -9 $(cat keeper)\n");
-    let steps = [RUNS, CTRL_Z, SUSPENDED, kill, See("and the command with it"), Type("wait\n"), PROMPT];
-    screen("bash", RUN, line, &steps);
 }
