@@ -49,18 +49,6 @@ fn new_nodes_are_listed_and_admitted_at_once() {
 }
 
 #[test]
-fn remaining_quarantine_is_shown_and_skipped() {
-    let fleet = RedisFleet::start(3).unwrap();
-    drop(client(&fleet.urls()).build_blocking().unwrap());
-    assert!(!is_usable(&fleet));
-    for state in states(&init(&fleet).exits(0), &fleet, 0) {
-        let left = state.strip_prefix("quarantined for another ").unwrap().split(' ').next().unwrap();
-        assert!((1..=31).contains(&left.parse::<u64>().unwrap()), "{state}");
-    }
-    assert!(is_usable(&fleet));
-}
-
-#[test]
 fn terminal_prompt_accepts_only_yes() {
     let fleet = RedisFleet::start(3).unwrap();
     let answer = |typed: &str| {
@@ -159,12 +147,14 @@ fn longer_node_list_is_refused_with_advice() {
 }
 
 #[test]
-fn run_reports_a_wait_for_a_quarantine_without_a_terminal() {
+fn quarantine_of_a_waiting_job_is_shown_and_skipped() {
     let fleet = RedisFleet::start(1).unwrap();
     let job = Process::start(on(&fleet, &["run", "a", "true"]));
     job.wait_for_stderr("is in quarantine");
 
-    init(&fleet).exits(0);
+    let state = states(&init(&fleet).exits(0), &fleet, 0).remove(0);
+    let left = state.strip_prefix("quarantined for another ").unwrap().split(' ').next().unwrap();
+    assert!((1..=31).contains(&left.parse::<u64>().unwrap()), "{state}");
     job.finish().exits(0);
 }
 

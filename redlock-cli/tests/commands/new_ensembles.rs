@@ -8,8 +8,8 @@ use serde_json::Value;
 use crate::support::{Finished, Process, client, configured, findings, finish};
 use crate::wait::assert_wait_admits;
 
-/// The quarantine outlasts all steps before `init`, also on a busy machine.
-const LONG_QUARANTINE: &str = "maxExpiration = '300s'";
+/// The quarantine outlasts all steps before `init`, and still fits into a session of ZooKeeper.
+const LONG_QUARANTINE: &str = "maxExpiration = '40s'";
 const DOCTOR: &[&str] = &["doctor", "--json", "--ignore", "single-server"];
 const INIT: &[&str] = &["init", "--yes"];
 const JOB: &[&str] = &["run", "-n", "job", "true"];
@@ -86,7 +86,7 @@ fn check(layout: Layout) {
     first_job_starts_the_quarantine(&urls);
 
     // The advice is given only while the store shows no earlier use.
-    let waiting = Process::start(command(&urls, &["run", "-w", "600", "other", "true"]));
+    let waiting = Process::start(command(&urls, &["run", "-w", "60", "other", "true"]));
     waiting.wait_for_stderr("`redlock init` skips it");
     client_without_the_guard_does_not_wait(&urls);
     init_ends_the_quarantine_once_no_lock_is_held(&urls);

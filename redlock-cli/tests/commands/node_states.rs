@@ -229,7 +229,7 @@ fn empty(server: &impl Store) -> Repair<'_> {
 fn estrange<S: Store>(server: &S) -> Repair<'_> {
     let others = [(); 3].map(|()| S::start());
     for list in [others[0].url(), others[1].url(), others[2].url(), server.url()].windows(3) {
-        drop(client(list).init_blocking().unwrap());
+        finish(at(list, &["init", "--yes", "--force"])).exits(0);
     }
     Box::new(|| server.flush())
 }

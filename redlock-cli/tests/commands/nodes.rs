@@ -115,6 +115,9 @@ fn one_node_grows_to_two_without_a_wait() {
 #[test]
 fn a_dead_node_of_two_is_replaced() {
     let fleet = start(2, 1);
+    let locks = client(&fleet, 0..2, 0).build_blocking().unwrap();
+    locks.lock("job").once_per(Duration::from_secs(3_600)).acquire().unwrap().finish();
+    drop(locks);
     fleet.server(0).kill();
     let replace = ["replace", &fleet.server(0).address(), &fleet.server(2).url(), "--yes"];
     for (code, message, nodes, number) in [
@@ -122,7 +125,7 @@ fn a_dead_node_of_two_is_replaced() {
         (75, "nodeSet = 2", &[1, 2], 2),
         (0, "Node set 2 is in force", &[1, 2], 2),
     ] {
-        let ran = run(&fleet, &[0, 1], 0, &replace).exits(code).prints(message);
+        let ran = run(&fleet, &[0, 1], 0, &replace).exits(code).prints(message).prints("the record of 1 ");
         assert_eq!(
             ran.stdout.matches("nodeSet = ").count(),
             usize::from(code == 75),

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::markdown;
@@ -9,7 +10,7 @@ use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{LIMIT, poll};
 use serde_json::Value;
 
-use crate::support::{Finished, Sandbox, at, config, finish, fleet, on, redlock, with_file};
+use crate::support::{Finished, Sandbox, at, config, configured, finish, fleet, on, redlock, with_file};
 
 const DURABLE: &str = "appendonly yes\nappendfsync always\n";
 const ALLOWED: &str = "user ops on >secret ~* +@all\n";
@@ -255,40 +256,28 @@ fn doctor_predicts_no_certain_wait_before_the_aof_is_checked() {
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn flag_beats_variable_beats_file() {
+    const VARIABLE: &str = "REDLOCK_TRUST_AOF";
     let fleet = RedisFleet::start_with(1, &RedisServer::options().persistent()).unwrap();
-    let (sandbox, url) = (Sandbox::new(), fleet.server(0).admin_url());
-    let file = |name, on| sandbox.write(name, &config(&fleet.admin_urls(), &format!("trustAof = {on}")));
-    let (off, on) = (file("off.toml", false), file("on.toml", true));
-    let (off, on) = (off.to_str().unwrap(), on.to_str().unwrap());
+    let url = fleet.server(0).admin_url();
+    let with_key = configured(&fleet.admin_urls(), "trustAof = false", &["doctor"]);
+    let mut with_variable = redlock(["doctor"]);
+    with_variable.env("REDLOCK_NODES", &url);
+    let sandbox = Sandbox::new();
+    let mut with_config = redlock(["doctor", "--config"]);
+    with_config.arg(sandbox.write("lock.toml", &config(&fleet.admin_urls(), "trustAof = true")));
+    let with_option = redlock(["doctor", "--nodes", &url]);
 
-    for (source, value, by_default) in [
-        ("--nodes", &*url, false),
-        ("REDLOCK_NODES", &*url, false),
-        ("--config", off, false),
-        ("--config", on, true),
-        ("REDLOCK_CONFIG", off, false),
-        ("REDLOCK_CONFIG", on, true),
-    ] {
-        let doctor = |flags: &[&str], variable: Option<&str>| {
-            let mut command = redlock(["doctor", "--json"]);
-            command.args(flags).envs(variable.map(|value| ("REDLOCK_TRUST_AOF", value)));
-            finish(if source.starts_with('-') {
-                command.args([source, value])
-            } else {
-                command.env(source, value)
-            })
-        };
-
+    for (mut doctor, by_default) in
+        [(with_option, false), (with_variable, false), (with_key, false), (with_config, true)]
+    {
         let trusts =
-            |flags, variable| doctor(flags, variable).json()["restart"]["nodes"][0]["effect"] == "nothing";
-        let found = [
-            trusts(&[], None),
-            trusts(&[], Some("True")),
-            trusts(&[], Some("0")),
-            trusts(&["--trust-aof"], Some("false")),
-        ];
-        assert_eq!(found, [by_default, true, false, true], "{source} {value}");
-        doctor(&[], Some("")).exits(78).reports("REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
+            |doctor: &mut Command| finish(doctor).json()["restart"]["nodes"][0]["effect"] == "nothing";
+
+        assert_eq!(trusts(doctor.arg("--json")), by_default);
+        assert!(trusts(doctor.env(VARIABLE, "True")));
+        finish(doctor.env(VARIABLE, "")).exits(78).reports("REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
+        assert!(!trusts(doctor.env(VARIABLE, "0")));
+        assert!(trusts(doctor.arg("--trust-aof")));
     }
 
     assert!(fleet.server(0).keys().unwrap().is_empty(), "doctor writes nothing");

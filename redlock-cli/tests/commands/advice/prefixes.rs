@@ -6,7 +6,7 @@ use redlock::config::Config;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::{LIMIT, lock_keys, poll};
 
-use crate::support::{Finished, at, client, finish, fleet, on, redlock, timeouts, with_file};
+use crate::support::{Finished, client, finish, fleet, on, redlock, timeouts, with_file};
 use crate::terminal::Terminal;
 
 /// Runs a command on a wide terminal. All that it has shown is returned as its stdout.
@@ -57,21 +57,7 @@ fn url_and_table_point_to_each_other() {
 }
 
 #[test]
-fn list_and_revoke_give_cron_nothing_to_mail() {
-    let fleet = fleet(1);
-
-    let list = finish(at(&fleet.admin_urls(), &["list"])).exits(0);
-    let revoke = finish(on(&fleet, &["revoke", "job"])).exits(0);
-
-    assert_eq!(list.stdout, "No lock is held.\n");
-    assert_eq!(revoke.stdout, "nobody holds the lock\n");
-    for ran in [list, revoke] {
-        assert!(!ran.stderr.contains("key prefix"), "{ran}");
-    }
-}
-
-#[test]
-fn status_names_the_prefix_without_misleading_scripts() {
+fn queries_name_the_prefix_without_misleading_scripts() {
     let fleet = fleet(1);
 
     let of_url = with_url(fleet.server(0), &["status", "job"], finish);
@@ -83,6 +69,14 @@ fn status_names_the_prefix_without_misleading_scripts() {
         // This word means that a job has already run in its period.
         assert!(!ran.stdout.contains("due"), "{ran}");
         assert!(ran.stdout.lines().last().is_some_and(|line| line.contains("free")), "{ran}");
+    }
+
+    // Without a terminal, the other queries give cron nothing to mail.
+    for (query, text) in
+        [(&["list"][..], "No lock is held.\n"), (&["revoke", "job"], "nobody holds the lock\n")]
+    {
+        let ran = finish(on(&fleet, query)).exits(0);
+        assert!(ran.stdout == text && !ran.stderr.contains("key prefix"), "{ran}");
     }
 }
 

@@ -105,17 +105,6 @@ fn last_copy_is_saved_before_its_node_may_be_stopped() {
 }
 
 #[test]
-fn dead_node_of_two_causes_no_warning() {
-    let fleet = start(2, 0);
-    assert!(runs(client(&fleet, 0..2, 0), "redlock", "job"));
-    fleet.server(1).kill();
-    let remove = ["remove", &fleet.server(1).address(), "--yes"];
-    for code in [75, 0] {
-        run(&fleet, &[0, 1], 0, &remove).exits(code).prints("the record of 1 --once-per job");
-    }
-}
-
-#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn memcached_receives_other_prefixes_and_cannot_list() {
     let (fleet, memcached) = (start(1, 0), MemcachedServer::start().unwrap());
@@ -126,7 +115,7 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
 
     let change = |nodes: &[String], number: &str, words: &[&str]| {
-        finish(quick(nodes, &["nodes", "--node-set", number]).args(words).arg("--yes"))
+        finish(quick(nodes, &["nodes"]).args(words).args(["--yes", "--node-set", number]))
     };
     let both = [fleet.server(0).url(), memcached.url()];
     for code in [75, 0] {

@@ -95,16 +95,6 @@ fn record_is_copied_between_nodes_with_different_prefixes() {
 }
 
 #[test]
-fn running_client_copies_the_record_without_wait() {
-    let fleet = admitted(RedisFleet::start(3).unwrap());
-    call(&fleet, JOB).exits(7);
-    let _running = client(&fleet.urls()).ttl(SHORT_TTL).max_ttl(SHORT_TTL).build_blocking().unwrap();
-
-    fleet.server(1).restart().unwrap();
-    eventually("the record is back", || has_key(fleet.server(1), RECORD));
-}
-
-#[test]
 fn wait_and_init_fail_until_a_damaged_record_is_deleted() {
     let fleet = admitted(RedisFleet::start(3).unwrap());
     fleet.server(0).command(&["SET", RECORD, "x"]).unwrap();

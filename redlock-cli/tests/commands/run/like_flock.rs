@@ -128,6 +128,9 @@ const HANG_UPS: &[Row] = &[
     ),
 ];
 
+/// The shell exits and leaves a suspended job behind.
+const SUSPENDED_JOB: Row = ("abandon Z 'locked work a'", &[SUCCESS]);
+
 /// The command has a process group of its own. flock(1) fails these rows.
 const OWN_GROUP: &[Row] = &[
     (
@@ -267,6 +270,7 @@ fn background_jobs_leave_the_terminal_alone() {
 #[test]
 fn closed_terminal_frees_the_lock() {
     follow(HANG_UPS, Wrapper::Run);
+    follow(&[SUSPENDED_JOB], Wrapper::Run);
 }
 
 #[test]

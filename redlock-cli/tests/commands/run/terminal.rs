@@ -4,12 +4,11 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::processes::{children, is_suspended, send, until_gone};
-use crate::support::{Process, Sandbox, config, eventually, finish, path};
+use crate::processes::{children, send};
+use crate::support::{Process, Sandbox, config, finish, path};
 use crate::terminal::Terminal;
 
 const CTRL_C: &str = "\u{3}";
-const CTRL_Z: &str = "\u{1a}";
 /// A shell with job control puts each command into a process group of its own. People use one,
 /// scripts do not.
 const JOB_CONTROL: &str = "-mc";
@@ -84,21 +83,6 @@ fn clean_up_outlasts_the_wrapper_after_ctrl_c() {
     session.terminal.type_in(CTRL_C);
     session.terminal.shows("cleaned");
     session.terminal.shows("code-130");
-}
-
-#[test]
-fn suspended_job_ends_with_its_shell() {
-    let sandbox = Sandbox::new();
-    let script = "$RUN --ttl 30 a sh -c 'echo ready; exec sleep 1000'; echo stopped; read x";
-    let mut session = Session::start(&sandbox, JOB_CONTROL, script);
-    session.terminal.shows("ready");
-    session.terminal.type_in(CTRL_Z);
-    session.terminal.shows("stopped");
-    let front = children(session.shell.pid())[0];
-    eventually("the job is suspended", || is_suspended(front));
-    session.shell.kill();
-    until_gone(&[front]);
-    assert!(sandbox.is_free("a"));
 }
 
 #[test]

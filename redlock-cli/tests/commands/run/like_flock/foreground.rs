@@ -59,7 +59,7 @@ fn ctrl_c_is_noticed_after_the_exit_of_the_command() {
 fn closed_terminal_frees_the_lock() {
     for wrapper in [RUN, ELECT] {
         follow(HANG_UPS, wrapper);
-        follow(&[callers::FORGOTTEN_JOB, ("abandon Z 'locked work a'", &[SUCCESS])], wrapper);
+        follow(&[callers::FORGOTTEN_JOB, SUSPENDED_JOB], wrapper);
     }
 }
 
