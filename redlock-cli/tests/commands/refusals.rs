@@ -1,5 +1,5 @@
-//! The remedies for refused settings work, and harmless settings are accepted. `messages.rs` has the
-//! refusals themselves.
+//! The remedies for refused settings work, and harmless settings are accepted. `messages.rs` has
+//! the refusals themselves.
 
 pub(crate) mod variables;
 
