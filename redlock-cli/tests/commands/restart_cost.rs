@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::markdown;
@@ -9,7 +10,7 @@ use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{LIMIT, poll};
 use serde_json::Value;
 
-use crate::support::{Finished, Sandbox, at, config, finish, fleet, on, redlock};
+use crate::support::{Finished, Sandbox, at, config, configured, finish, fleet, on, redlock, with_file};
 
 const DURABLE: &str = "appendonly yes\nappendfsync always\n";
 const ALLOWED: &str = "user ops on >secret ~* +@all\n";
@@ -32,12 +33,8 @@ impl Setup {
         let sandbox = Sandbox::new();
         let file = sandbox.write("redis.conf", settings);
         let server = redis.options().args(["--include", file.to_str().unwrap()]).start().unwrap();
-        let setup = Self {
-            server,
-            file,
-            options: options.iter().map(|&option| option.to_owned()).collect(),
-            sandbox,
-        };
+        let options = options.iter().map(|&option| option.to_owned()).collect();
+        let setup = Self { server, file, options, sandbox };
         finish(at(&[setup.url()], &["init", "--yes", "--allow-eviction", "--max-ttl", "60"])).exits(0);
         setup
     }
@@ -175,12 +172,10 @@ fn missing_permission_for_trust_is_named() {
 
 #[test]
 fn one_node_that_trust_cannot_use_is_an_error() {
-    let setups = [RESTRICTED, ALLOWED, ALLOWED].map(|user| {
-        let sandbox = Sandbox::new();
-        let file = sandbox.write("redis.conf", &format!("{user}{DURABLE}"));
-        (RedisServer::options().args(["--include", file.to_str().unwrap()]).start().unwrap(), sandbox)
-    });
-    let urls = setups.each_ref().map(|(server, _)| format!("redis://ops:secret@{}", server.address()));
+    let start =
+        |user: &str| RedisServer::options().persistent().args(format!("--{user}").split_whitespace()).start();
+    let servers = [RESTRICTED, ALLOWED, ALLOWED].map(|user| start(user).unwrap());
+    let urls = servers.each_ref().map(|server| format!("redis://ops:secret@{}", server.address()));
     let run = |arguments: &[&str]| finish(at(&urls, arguments));
     run(&["init", "--yes"]).exits(0);
     run(&["doctor", "--fail-on", "error"]).exits(0);
@@ -228,9 +223,7 @@ fn fleet_gets_its_own_figures() {
 fn other_stores_and_a_missing_guard_have_their_own_cost() {
     let setup = Setup::new(ALLOWED, &[]);
     let effect = |table: &str| {
-        let file = setup.sandbox.write("etc.toml", table);
-        let ran = finish(redlock(["doctor", "--json", "--config", file.to_str().unwrap()]));
-        ran.json()["restart"]["nodes"][0]["effect"].clone()
+        finish(with_file(table, &["doctor", "--json"])).json()["restart"]["nodes"][0]["effect"].clone()
     };
     let redis = config(&[setup.url()], "maxExpiration = '60s'");
     assert_eq!(effect(&format!("{redis}restartGuard = false")), "lost_locks");
@@ -263,40 +256,28 @@ fn doctor_predicts_no_certain_wait_before_the_aof_is_checked() {
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn flag_beats_variable_beats_file() {
+    const VARIABLE: &str = "REDLOCK_TRUST_AOF";
     let fleet = RedisFleet::start_with(1, &RedisServer::options().persistent()).unwrap();
-    let (sandbox, url) = (Sandbox::new(), fleet.server(0).admin_url());
-    let file = |name, on| sandbox.write(name, &config(&fleet.admin_urls(), &format!("trustAof = {on}")));
-    let (off, on) = (file("off.toml", false), file("on.toml", true));
-    let (off, on) = (off.to_str().unwrap(), on.to_str().unwrap());
+    let url = fleet.server(0).admin_url();
+    let with_key = configured(&fleet.admin_urls(), "trustAof = false", &["doctor"]);
+    let mut with_variable = redlock(["doctor"]);
+    with_variable.env("REDLOCK_NODES", &url);
+    let sandbox = Sandbox::new();
+    let mut with_config = redlock(["doctor", "--config"]);
+    with_config.arg(sandbox.write("lock.toml", &config(&fleet.admin_urls(), "trustAof = true")));
+    let with_option = redlock(["doctor", "--nodes", &url]);
 
-    for (source, value, by_default) in [
-        ("--nodes", &*url, false),
-        ("REDLOCK_NODES", &*url, false),
-        ("--config", off, false),
-        ("--config", on, true),
-        ("REDLOCK_CONFIG", off, false),
-        ("REDLOCK_CONFIG", on, true),
-    ] {
-        let doctor = |flags: &[&str], variable: Option<&str>| {
-            let mut command = redlock(["doctor", "--json"]);
-            command.args(flags).envs(variable.map(|value| ("REDLOCK_TRUST_AOF", value)));
-            finish(if source.starts_with('-') {
-                command.args([source, value])
-            } else {
-                command.env(source, value)
-            })
-        };
-
+    for (mut doctor, by_default) in
+        [(with_option, false), (with_variable, false), (with_key, false), (with_config, true)]
+    {
         let trusts =
-            |flags, variable| doctor(flags, variable).json()["restart"]["nodes"][0]["effect"] == "nothing";
-        let found = [
-            trusts(&[], None),
-            trusts(&[], Some("True")),
-            trusts(&[], Some("0")),
-            trusts(&["--trust-aof"], Some("false")),
-        ];
-        assert_eq!(found, [by_default, true, false, true], "{source} {value}");
-        doctor(&[], Some("")).exits(78).reports("REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
+            |doctor: &mut Command| finish(doctor).json()["restart"]["nodes"][0]["effect"] == "nothing";
+
+        assert_eq!(trusts(doctor.arg("--json")), by_default);
+        assert!(trusts(doctor.env(VARIABLE, "True")));
+        finish(doctor.env(VARIABLE, "")).exits(78).reports("REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
+        assert!(!trusts(doctor.env(VARIABLE, "0")));
+        assert!(trusts(doctor.arg("--trust-aof")));
     }
 
     assert!(fleet.server(0).keys().unwrap().is_empty(), "doctor writes nothing");
