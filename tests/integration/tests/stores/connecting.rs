@@ -12,6 +12,7 @@ mod same_server;
 mod shared_names;
 mod slow;
 mod stalls;
+mod tls;
 mod tokens;
 
 use std::sync::Arc;
@@ -23,13 +24,20 @@ use redlock::testing::servers::RedisServer;
 use redlock::{LockGuard, Locks, LocksBuilder};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::servers::Layout;
 use redlock_testkit::support::{CONNECT_TIMEOUT, SHORT_TTL, eventually, patient, steady_cluster};
 
 use crate::busy::Busy;
+use crate::every_store::{Running, Store, gateways, stores};
 
 /// A client of one node, with timeouts that suit a busy machine.
 fn client(url: &str) -> LocksBuilder {
     without_nodes().nodes([url])
+}
+
+/// The same for a node of this store.
+fn client_at(store: Store, address: &str) -> LocksBuilder {
+    store.add_node(without_nodes(), address)
 }
 
 fn without_nodes() -> LocksBuilder {

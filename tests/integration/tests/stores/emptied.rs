@@ -9,8 +9,9 @@ use redlock::node::{Node, NodeErrorKind, RefusalReason, Reply};
 use redlock::testing::servers::ZooKeeperEnsemble;
 use redlock_testkit::asking::{Vote, acquisition, from_now, is_granted, name, refusal, restore};
 use redlock_testkit::moved_env::MovedEnv;
-use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::support::{LIMIT, LONG, eventually, patient, poll};
+
+use crate::every_store::gateways;
 
 /// Repeats an acquire until the node replies.
 fn vote(node: &Arc<dyn Node>, lock: &str, number: u8) -> Vote {
@@ -51,7 +52,7 @@ fn assert_waits_only_after_a_loss(url: &str, reconnect: impl Fn(), lose_data: im
 }
 
 pub(crate) fn assert_waits_after_replacement(scheme: &str, old: String, new: &str) {
-    let network = Network::start_for(Protocol::Bytes, &[old], 1).unwrap();
+    let network = gateways(&[old]);
     let gateway = network.proxy(0, 0);
     let replace = || {
         gateway.lead_to(new);

@@ -32,8 +32,9 @@ use redlock::testing::servers::EtcdEnsemble;
 use redlock_testkit::asking::{
     acquire, counter, extend, fenced, is_granted, look, millis, name, refusal, release,
 };
-use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually, patient};
+
+use crate::every_store::{diagnose, gateways};
 
 fn config(ensemble: &EtcdEnsemble) -> EtcdConfig {
     EtcdConfig::from_url(&ensemble.url()).unwrap().connect_timeout(CONNECT_TIMEOUT)
@@ -60,11 +61,6 @@ fn start_with_signed_tokens(ttl: &str) -> EtcdEnsemble {
 /// An ensemble that does not wait for its disks.
 fn start_unsynced(members: usize) -> EtcdEnsemble {
     EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(members).unwrap()
-}
-
-/// One gateway for each address.
-fn gateways(addresses: &[String]) -> Network {
-    Network::start_for(Protocol::Bytes, addresses, 1).unwrap()
 }
 
 fn url(addresses: &[String]) -> String {

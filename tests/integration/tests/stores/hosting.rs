@@ -185,18 +185,6 @@ fn a_cluster_that_is_down_is_not_ready() {
     });
 }
 
-#[test]
-fn keys_that_contradict_cluster_are_refused() {
-    for (keys, expected) in [
-        ("addrs = ['a']\ncluster = true\nmasterName = 'm'", "remove masterName"),
-        ("addrs = ['a', 'b']\ncluster = false", "[lock.redlock]"),
-    ] {
-        let error =
-            Config::from_toml_str(&format!("[lock.redis]\n{keys}"), Path::new("etc.toml")).unwrap_err();
-        assert!(error.to_string().contains(expected), "{error}");
-    }
-}
-
 fn configured(address: &str, settings: &str) -> LocksBuilder {
     let text = format!("[lock.redis]\naddrs = ['{address}']\nprefix = 'redlock'\n{settings}");
     with_timeouts(Config::from_toml_str(&text, Path::new("etc.toml")).unwrap().into_builder().unwrap())

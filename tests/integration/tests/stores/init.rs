@@ -5,8 +5,9 @@ use std::thread;
 use redlock::blocking::Locks;
 use redlock::testing::servers::RedisFleet;
 use redlock::{AcquireError, BuildError, LocksBuilder};
-use redlock_testkit::servers::{Layout, Options};
 use redlock_testkit::support::{LIMIT, LONG, eventually, patient, servers_with};
+
+use crate::every_store::Store;
 
 /// The default user of a test server cannot list keys.
 fn builder(fleet: &RedisFleet) -> LocksBuilder {
@@ -86,18 +87,13 @@ fn parallel_tests_share_new_servers() {
     }
 }
 
-#[test]
-#[ignore = "second tier: needs much CPU time"]
-fn parallel_tests_share_a_new_ensemble() {
-    for layout in [
-        #[cfg(feature = "etcd")]
-        Layout::Etcd,
-        Layout::ZooKeeper,
-    ] {
-        let servers = Options { ensemble_size: 1, ..Options::default() }.start(layout).unwrap();
-        servers.flush().unwrap();
+on_stores! {
+    #[ignore = "second tier: needs much CPU time"]
+    parallel_tests_share_a_new_ensemble: [etcd, zookeeper],
+}
 
-        let url = format!("{}://{}", layout.table(), servers.addresses()[0]);
-        assert_parallel_tests_succeed(&patient().nodes([url]).wait_at_most(LIMIT));
-    }
+fn parallel_tests_share_a_new_ensemble(store: Store) {
+    let ensemble = store.start();
+    ensemble.servers.flush().unwrap();
+    assert_parallel_tests_succeed(&store.add_node(patient(), &ensemble.address).wait_at_most(LIMIT));
 }

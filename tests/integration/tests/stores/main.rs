@@ -1,5 +1,9 @@
 //! Each store on real servers.
 
+#[macro_use]
+mod every_store;
+
+mod basics;
 mod busy;
 mod conformance;
 mod connecting;
@@ -17,6 +21,7 @@ mod outages;
 mod preflight;
 mod promises;
 mod redis_node;
+mod settings;
 mod slow_replies;
 mod topology;
 mod zookeeper_node;

@@ -14,7 +14,6 @@ mod periods;
 mod posing;
 mod revoking;
 mod stopped;
-mod tls;
 mod votes;
 
 use std::sync::Arc;

@@ -7,23 +7,43 @@ use futures::executor::block_on;
 use redlock::blocking::Locks;
 use redlock::{Instant, LocksBuilder, Occupancy};
 use redlock_testkit::moved_env::MovedEnv;
-use redlock_testkit::servers::{Layout, Options, Servers};
+use redlock_testkit::servers::{Layout, Servers};
 use redlock_testkit::support::{LIMIT, LONG, SHORT_TTL, eventually, patient};
 
+use crate::every_store::{Running, Store};
+
+on_stores! {
+    new_client_waits_for_the_holders_of_an_emptied_store: [etcd, zookeeper],
+    names_are_unknown_in_quarantine_and_readers_create_nothing: [etcd, zookeeper],
+    advised_init_ends_the_wait_of_all_clients: [etcd, zookeeper],
+    client_without_the_guard_does_not_wait_and_admits_nobody: [etcd, zookeeper],
+    restart_with_data_needs_no_second_wait: [etcd, zookeeper],
+    wait_counts_from_the_first_client_although_it_has_left: [etcd, zookeeper],
+    wait_is_stored_if_the_clock_of_the_store_does_not_show_it: [etcd, zookeeper],
+    started_node_has_the_guard_and_can_be_initialised: [etcd, zookeeper],
+}
+
+/// A longest TTL whose quarantine a test can wait for.
+const BRIEF: Duration = Duration::from_secs(2);
+
 /// An ensemble that no client has used.
-struct Store {
+struct Unused {
     servers: Servers,
     url: String,
 }
 
-impl Store {
-    fn start(layout: Layout) -> Self {
-        let options = Options { ensemble_size: 1, longest_session: 2 * LONG, ..Options::default() };
-        let servers = options.start(layout).unwrap();
-        servers.flush().unwrap();
+impl Unused {
+    fn start(store: Store) -> Self {
+        let Running { servers, address, .. } = store.start();
 
-        let url = format!("{}://{}", layout.table(), servers.addresses()[0]);
-        Self { servers, url }
+        // The fixture has admitted its usual prefixes. On ZooKeeper another path is as new as an
+        // empty server, and saves a start of Java.
+        if store.layout == Layout::ZooKeeper {
+            return Self { servers, url: format!("zookeeper://{address}/unused") };
+        }
+
+        servers.flush().unwrap();
+        Self { servers, url: format!("etcd://{address}") }
     }
 
     fn builder(&self, max_ttl: Duration) -> LocksBuilder {
@@ -37,7 +57,9 @@ impl Store {
     fn is_empty(&self) -> bool {
         match &self.servers {
             Servers::Etcd(ensemble) => ensemble.keys().unwrap().is_empty(),
-            Servers::ZooKeeper(ensemble) => ensemble.children("/").unwrap() == ["zookeeper"],
+            Servers::ZooKeeper(ensemble) => {
+                ensemble.children("/").unwrap() == ["due:lock", "redlock", "zookeeper"]
+            }
             _ => unreachable!("only ensembles are started"),
         }
     }
@@ -56,120 +78,108 @@ fn assert_is_quarantined(locks: &Locks, name: &str) -> String {
     message
 }
 
-fn new_client_waits_for_the_holders_of_an_emptied_store(layout: Layout) {
-    let store = Store::start(layout);
-    let holder = store.builder(SHORT_TTL).init_blocking().unwrap();
+fn new_client_waits_for_the_holders_of_an_emptied_store(store: Store) {
+    let ensemble = Unused::start(store);
+    let holder = ensemble.builder(SHORT_TTL).init_blocking().unwrap();
     let guard = holder.lock("job").renew_at_most(Duration::from_millis(1)).acquire().unwrap();
 
     // The holder can reconnect and begin the quarantine before `restart` has returned.
-    store.servers.erase_all().unwrap();
+    ensemble.servers.erase_all().unwrap();
     let emptied_at = Instant::now();
-    store.servers.restart().unwrap();
+    ensemble.servers.restart().unwrap();
 
-    let _next = store.client(SHORT_TTL).lock("job").acquire().unwrap();
+    let _next = ensemble.client(SHORT_TTL).lock("job").acquire().unwrap();
     assert!(!guard.is_valid());
     assert!(Instant::now() >= emptied_at + SHORT_TTL);
 }
 
-fn first_use_says_why_it_waits_and_how_to_skip_that(layout: Layout) {
-    let store = Store::start(layout);
-    let message = assert_is_quarantined(&store.client(Duration::from_secs(30)), "job");
-    assert!(message.contains("`redlock wait`") && message.contains("`.init()`"), "{message}");
-}
-
-fn names_are_unknown_in_quarantine_and_readers_create_nothing(layout: Layout) {
-    let store = Store::start(layout);
-    let inspector = block_on(store.builder(LONG).inspector()).unwrap();
+fn names_are_unknown_in_quarantine_and_readers_create_nothing(store: Store) {
+    let ensemble = Unused::start(store);
+    let inspector = block_on(ensemble.builder(LONG).inspector()).unwrap();
     let occupancy = || block_on(inspector.look("job")).unwrap().occupancy();
 
     assert_eq!(occupancy(), Occupancy::Unknown);
     block_on(inspector.list()).unwrap_err();
-    assert!(store.is_empty());
+    assert!(ensemble.is_empty());
 
-    let client = store.client(LONG);
+    let client = ensemble.client(LONG);
     assert_eq!(client.look("job").unwrap().occupancy(), Occupancy::Unknown);
     assert_eq!(occupancy(), Occupancy::Unknown);
     block_on(inspector.list()).unwrap_err();
 
-    store.builder(LONG).init_blocking().unwrap();
+    ensemble.builder(LONG).init_blocking().unwrap();
     assert_eq!(occupancy(), Occupancy::Vacant);
     assert!(block_on(inspector.list()).unwrap().is_empty());
 }
 
-fn init_ends_the_wait_of_all_clients(layout: Layout) {
-    let store = Store::start(layout);
-    let waiting = store.client(LONG);
+fn advised_init_ends_the_wait_of_all_clients(store: Store) {
+    let ensemble = Unused::start(store);
+    let message = assert_is_quarantined(&ensemble.client(Duration::from_secs(30)), "job");
+    assert!(message.contains("`redlock wait`") && message.contains("`.init()`"), "{message}");
+
+    let waiting = ensemble.client(LONG);
     assert_is_quarantined(&waiting, "job");
 
-    assert_grants_at_once(&store.builder(SHORT_TTL).init_blocking().unwrap());
+    assert_grants_at_once(&ensemble.builder(SHORT_TTL).init_blocking().unwrap());
     assert_grants_at_once(&waiting);
-    assert_grants_at_once(&store.client(LONG));
+    assert_grants_at_once(&ensemble.client(LONG));
 }
 
-fn client_without_the_guard_does_not_wait_and_admits_nobody(layout: Layout) {
-    let store = Store::start(layout);
-    let unguarded = || store.builder(LONG).restart_guard(false).build_blocking().unwrap();
+fn client_without_the_guard_does_not_wait_and_admits_nobody(store: Store) {
+    let ensemble = Unused::start(store);
+    let unguarded = || ensemble.builder(LONG).restart_guard(false).build_blocking().unwrap();
 
     assert_grants_at_once(&unguarded());
-    assert_is_quarantined(&store.client(LONG), "job");
+    assert_is_quarantined(&ensemble.client(LONG), "job");
     assert_grants_at_once(&unguarded());
 }
 
-fn restart_with_data_needs_no_second_wait(layout: Layout) {
-    let store = Store::start(layout);
-    store.client(SHORT_TTL).lock("first").acquire().unwrap().release().unwrap();
+fn restart_with_data_needs_no_second_wait(store: Store) {
+    let ensemble = Unused::start(store);
+    ensemble.client(BRIEF).lock("first").acquire().unwrap().release().unwrap();
 
-    store.servers.restart().unwrap();
-    let inspector = block_on(store.builder(SHORT_TTL).inspector()).unwrap();
+    ensemble.servers.restart().unwrap();
+    let inspector = block_on(ensemble.builder(BRIEF).inspector()).unwrap();
     assert_eq!(block_on(inspector.look("first")).unwrap().occupancy(), Occupancy::Vacant);
-    assert_grants_at_once(&store.client(SHORT_TTL));
+    assert_grants_at_once(&ensemble.client(BRIEF));
 }
 
-fn each_client_waits_for_its_own_longest_ttl(layout: Layout) {
-    let store = Store::start(layout);
-    let brief = Duration::from_secs(2);
-    store.client(brief).lock("first").acquire().unwrap().release().unwrap();
-
-    assert_is_quarantined(&store.client(LONG), "job");
-}
-
-fn wait_counts_from_the_first_client_although_it_has_left(layout: Layout) {
-    let store = Store::start(layout);
-    let brief = Duration::from_secs(2);
-    drop(store.client(brief));
+fn wait_counts_from_the_first_client_although_it_has_left(store: Store) {
+    let ensemble = Unused::start(store);
+    drop(ensemble.client(BRIEF));
 
     // None of these clients lives for a whole quarantine.
-    eventually("a new client grants at once", || store.client(brief).lock("job").try_acquire().is_ok());
+    eventually("a new client grants at once", || ensemble.client(BRIEF).lock("job").try_acquire().is_ok());
 }
 
-fn wait_is_stored_if_the_clock_of_the_store_does_not_show_it(layout: Layout) {
-    let store = Store::start(layout);
+fn wait_is_stored_if_the_clock_of_the_store_does_not_show_it(store: Store) {
+    let ensemble = Unused::start(store);
     let env = MovedEnv::new();
-    let first = store.builder(LONG).env(env.clone()).build_blocking().unwrap();
+    let first = ensemble.builder(LONG).env(env.clone()).build_blocking().unwrap();
     assert_is_quarantined(&first, "job");
 
     env.skip(2 * LONG);
     eventually("the first client has waited", || {
         block_on(Arc::clone(&first.as_async().nodes()[0]).probe()).is_ok()
     });
-    assert_grants_at_once(&store.client(LONG));
+    assert_grants_at_once(&ensemble.client(LONG));
 }
 
-fn started_node_has_the_guard_and_can_be_initialised(layout: Layout) {
+fn started_node_has_the_guard_and_can_be_initialised(store: Store) {
     use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
 
-    let store = Store::start(layout);
+    let ensemble = Unused::start(store);
     let env = redlock::testing::real_env().unwrap();
     let protections = redlock::Protections::default();
-    let node: Arc<dyn redlock::node::Node> = match layout {
+    let node: Arc<dyn redlock::node::Node> = match store.layout {
         #[cfg(feature = "etcd")]
         Layout::Etcd => {
             use redlock::backend::etcd::{EtcdConfig, EtcdNode};
-            let config = EtcdConfig::from_url(&store.url).unwrap().connect_timeout(LIMIT);
+            let config = EtcdConfig::from_url(&ensemble.url).unwrap().connect_timeout(LIMIT);
             EtcdNode::start(config, env, protections).unwrap()
         }
         _ => {
-            let config = ZooKeeperConfig::from_url(&store.url).unwrap().connect_timeout(LIMIT);
+            let config = ZooKeeperConfig::from_url(&ensemble.url).unwrap().connect_timeout(LIMIT);
             ZooKeeperNode::start(config, env, protections).unwrap()
         }
     };
@@ -179,47 +189,14 @@ fn started_node_has_the_guard_and_can_be_initialised(layout: Layout) {
     assert_grants_at_once(&builder.init_blocking().unwrap());
 }
 
-macro_rules! test_on_each_ensemble {
-    ($($test:ident,)+) => {
-        #[cfg(feature = "etcd")]
-        mod etcd {
-            $(#[test]
-            fn $test() {
-                super::$test(super::Layout::Etcd);
-            })+
-        }
-
-        mod zookeeper {
-            $(#[test]
-            fn $test() {
-                super::$test(super::Layout::ZooKeeper);
-            })+
-        }
-    };
-}
-
-test_on_each_ensemble! {
-    new_client_waits_for_the_holders_of_an_emptied_store,
-    first_use_says_why_it_waits_and_how_to_skip_that,
-    names_are_unknown_in_quarantine_and_readers_create_nothing,
-    init_ends_the_wait_of_all_clients,
-    client_without_the_guard_does_not_wait_and_admits_nobody,
-    restart_with_data_needs_no_second_wait,
-    each_client_waits_for_its_own_longest_ttl,
-    wait_counts_from_the_first_client_although_it_has_left,
-    wait_is_stored_if_the_clock_of_the_store_does_not_show_it,
-    started_node_has_the_guard_and_can_be_initialised,
-}
-
 /// Runs every write of the guard: the new id, the end of a wait, and `init`.
 fn assert_guard_needs_no_further_permission(url: &str) {
     let builder = |max_ttl| patient().nodes([url]).max_ttl(max_ttl).wait_at_most(LIMIT);
-    let brief = Duration::from_secs(2);
-    builder(brief).build_blocking().unwrap().lock("first").acquire().unwrap().release().unwrap();
+    builder(BRIEF).build_blocking().unwrap().lock("first").acquire().unwrap().release().unwrap();
 
     let long = Duration::from_secs(40);
     assert_is_quarantined(&builder(long).build_blocking().unwrap(), "job");
-    builder(brief).init_blocking().unwrap();
+    builder(BRIEF).init_blocking().unwrap();
     assert_grants_at_once(&builder(long).build_blocking().unwrap());
 }
 

@@ -1,8 +1,8 @@
 //! The promises of `docs/guarantees.md` and `docs/stores.md`, on every store.
 //!
-//! Each promise is one function, which uses only the public API and names no store. `stores.rs` has
-//! all differences between the stores. Servers are costly, so a test checks many promises on one
-//! set of them. It reports each broken promise by name.
+//! Each promise is one function, which uses only the public API and names no store.
+//! `every_store/stores.rs` has all differences between the stores. Servers are costly, so a test
+//! checks many promises on one set of them. It reports each broken promise by name.
 
 mod ends;
 mod faults;
@@ -10,14 +10,14 @@ mod features;
 mod fixture;
 mod forcing;
 mod steps;
-mod stores;
 mod waiters;
 
 use std::thread::{self, Scope, ScopedJoinHandle};
 
+use crate::every_store::Store;
 use fixture::{Fixture, Tier};
-use stores::Store;
 
+#[derive(Clone, Copy)]
 struct Promise {
     /// Also the name of its lock.
     name: &'static str,
@@ -68,6 +68,9 @@ const WAITING: &[Promise] = promises![
     waiters::killed_waiter_is_passed,
 ];
 
+/// These promises wait too, but on servers of their own.
+const WITH_OTHER_SETTINGS: &[Promise] = promises![forcing::long_keys_are_freed_after_the_validity,];
+
 const AFTER_DATA_LOSS: &[Promise] = promises![
     faults::tokens_rise_after_a_restart,
     faults::tokens_rise_after_a_flush,
@@ -82,52 +85,27 @@ const IN_REAL_TIME: &[Promise] = promises![
     faults::minority_fails_unnoticed,
 ];
 
-macro_rules! test_stores {
-    ($($(#[$condition:meta])* $module:ident: $store:ident,)+) => {
-        $($(#[$condition])* mod $module {
-            use super::*;
+on_every_store!(
+    are_kept,
+    #[ignore = "second tier: upper bounds on real time"]
+    are_kept_in_time,
+    #[ignore = "second tier: many restarts, and whole quarantines"]
+    are_kept_in_time_after_data_loss,
+);
 
-            #[test]
-            fn are_kept() {
-                check(&stores::$store, Tier::First, WAITING, &[BRIEF, AFTER_DATA_LOSS]);
-            }
-
-            #[test]
-            fn include_a_forced_revocation() {
-                forcing::long_keys_are_freed_after_the_validity(&stores::$store);
-            }
-
-            #[test]
-            #[ignore = "second tier: upper bounds on real time"]
-            fn are_kept_in_time() {
-                check(&stores::$store, Tier::Second, WAITING, &[BRIEF, IN_REAL_TIME]);
-            }
-
-            #[test]
-            #[ignore = "second tier: many restarts, and whole quarantines"]
-            fn are_kept_in_time_after_data_loss() {
-                check(&stores::$store, Tier::Second, &[], &[AFTER_DATA_LOSS]);
-            }
-        })+
-    };
+fn are_kept(store: Store) {
+    check(store, Tier::First, &[WITH_OTHER_SETTINGS, WAITING].concat(), &[BRIEF, AFTER_DATA_LOSS]);
 }
 
-test_stores! {
-    of_three_redis: THREE_REDIS,
-    of_one_redis: ONE_REDIS,
-    of_sentinel: SENTINEL,
-    of_three_memcached: THREE_MEMCACHED,
-    of_one_memcached: ONE_MEMCACHED,
-    #[cfg(feature = "etcd")]
-    of_etcd: ETCD,
-    of_zookeeper: ZOOKEEPER,
-    of_directory: DIRECTORY,
-    of_cluster: CLUSTER,
-    of_unguarded_redis: UNGUARDED_REDIS,
-    of_unguarded_memcached: UNGUARDED_MEMCACHED,
+fn are_kept_in_time(store: Store) {
+    check(store, Tier::Second, WAITING, &[BRIEF, IN_REAL_TIME]);
 }
 
-fn check(store: &'static Store, tier: Tier, side_by_side: &[Promise], in_turn: &[&[Promise]]) {
+fn are_kept_in_time_after_data_loss(store: Store) {
+    check(store, Tier::Second, &[], &[AFTER_DATA_LOSS]);
+}
+
+fn check(store: Store, tier: Tier, side_by_side: &[Promise], in_turn: &[&[Promise]]) {
     let fixture = Fixture::start(store, tier);
     let mut broken = broken_promises(&fixture, side_by_side);
 
@@ -137,7 +115,7 @@ fn check(store: &'static Store, tier: Tier, side_by_side: &[Promise], in_turn: &
         broken.extend(broken_promises(&fixture, std::slice::from_ref(promise)));
     }
 
-    assert!(broken.is_empty(), "{} breaks {broken:?}", store.name);
+    assert!(broken.is_empty(), "broken promises: {broken:?}");
 }
 
 /// Checks promises side by side.

@@ -16,7 +16,6 @@ mod persistence;
 mod receipts;
 mod refusals;
 mod strangers;
-mod tls;
 mod together;
 mod votes;
 

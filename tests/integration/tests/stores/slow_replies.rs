@@ -3,17 +3,24 @@
 
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisSentinels, RedisServer, ZooKeeperEnsemble};
+use redlock::testing::servers::RedisSentinels;
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::asking::millis;
-use redlock_testkit::network::{Network, Protocol, Proxy};
+use redlock_testkit::network::Proxy;
 use redlock_testkit::support::{LIMIT, eventually, steady_sentinels};
 
-#[track_caller]
-fn assert_renews_despite_late_replies(scheme: &str, address: String) {
-    let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
+use crate::every_store::{Store, gateways};
+
+on_stores! {
+    #[ignore = "second tier: needs real time"]
+    holder_renews: [redis, memcached, etcd, zookeeper],
+}
+
+fn holder_renews(store: Store) {
+    let server = store.start();
+    let network = gateways(&[&server.address]);
     let proxy = network.proxy(0, 0);
-    assert_renews(Locks::builder().nodes([format!("{scheme}://{}", proxy.reached_at())]), &[proxy]);
+    assert_renews(store.add_node(Locks::builder(), &proxy.reached_at()), &[proxy]);
 }
 
 #[track_caller]
@@ -33,17 +40,10 @@ fn assert_renews(builder: LocksBuilder, proxies: &[&Proxy]) {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn on_redis() {
-    let server = RedisServer::start().unwrap();
-    assert_renews_despite_late_replies("redis", server.address());
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
 fn behind_sentinels() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let addresses = [vec![sentinels.server(0).address()], sentinels.sentinel_addresses()].concat();
-    let network = Network::start_for(Protocol::Bytes, &addresses, 1).unwrap();
+    let network = gateways(&addresses);
     let proxies: Vec<&Proxy> = (0..addresses.len()).map(|node| network.proxy(0, node)).collect();
 
     // The sentinels become too slow to be queried, so the replicas must confirm the master. They
@@ -62,26 +62,4 @@ fn behind_sentinels() {
 
     let config = RedisConfig::sentinel(name, proxies[1..].iter().map(|proxy| proxy.reached_at())).unwrap();
     assert_renews(Locks::builder().redis(config), &proxies);
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn on_memcached() {
-    let server = MemcachedServer::start().unwrap();
-    assert_renews_despite_late_replies("memcached", server.address());
-}
-
-#[cfg(feature = "etcd")]
-#[test]
-#[ignore = "second tier: needs real time"]
-fn on_etcd() {
-    let ensemble = redlock::testing::servers::EtcdEnsemble::options().start(1).unwrap();
-    assert_renews_despite_late_replies("etcd", ensemble.addresses().remove(0));
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn on_zookeeper() {
-    let ensemble = ZooKeeperEnsemble::options().longest_session(millis(120_000)).start(1).unwrap();
-    assert_renews_despite_late_replies("zookeeper", ensemble.addresses().remove(0));
 }

@@ -40,6 +40,8 @@ use redlock_testkit::support::{
     with_timeouts,
 };
 
+use crate::every_store::diagnose;
+
 /// A node that has begun to connect.
 fn start(config: RedisConfig) -> Arc<dyn Node> {
     let (env, protections) = (real_env().unwrap(), Protections::default());
@@ -104,6 +106,28 @@ fn rename(sentinels: &RedisSentinels, index: usize, master: &RedisServer) {
     sentinel.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
 }
 
+/// Sends a command, whose words are separated by spaces, to every sentinel.
+fn tell_sentinels(group: &RedisSentinels, command: &str) {
+    for index in 0..3 {
+        group.sentinel(index).command(&Vec::from_iter(command.split(' '))).unwrap();
+    }
+}
+
+/// A sentinel closes all connections of the replica that it promotes, so a command can fail once.
+fn info(server: &RedisServer, section: &str) -> String {
+    let ask = || server.command(&["INFO", section]);
+    ask().or_else(|_| ask()).unwrap().text().unwrap().to_owned()
+}
+
+fn run_id(server: &RedisServer) -> String {
+    info(server, "server").lines().find_map(|line| line.strip_prefix("run_id:")).unwrap().to_owned()
+}
+
+/// Lets the sentinels read their servers' `INFO` ten times a second, instead of every ten seconds.
+fn poll_often(group: &RedisSentinels) {
+    tell_sentinels(group, "SENTINEL DEBUG INFO-PERIOD 100");
+}
+
 /// Creates the user `locker` with all permissions.
 fn add_locker(server: &RedisServer) {
     server.command(&["ACL", "SETUSER", "locker", "on", ">pw", "~*", "&*", "+@all"]).unwrap();
@@ -123,7 +147,7 @@ fn nobody() -> String {
 
 /// How often somebody has asked this server for the slots.
 fn slot_queries(server: &RedisServer) -> u64 {
-    let info = server.command(&["INFO", "commandstats"]).unwrap();
-    let Some((_, rest)) = info.text().unwrap().split_once("cmdstat_cluster|slots:calls=") else { return 0 };
+    let info = info(server, "commandstats");
+    let Some((_, rest)) = info.split_once("cmdstat_cluster|slots:calls=") else { return 0 };
     rest.split(',').next().unwrap().parse().unwrap()
 }

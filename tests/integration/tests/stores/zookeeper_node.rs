@@ -18,6 +18,7 @@ mod sweeps;
 mod votes;
 
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -29,8 +30,10 @@ use redlock::{Instant, Protections};
 use redlock_testkit::asking::{
     acquisition, admit, counter, extend, from_now, is_granted, look, millis, name, release_behind,
 };
-use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::network::Network;
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually};
+
+use crate::every_store::{self, diagnose};
 
 /// Follows from the servers' tick of 200 ms and their `syncLimit` of 5.
 const TOUCH_DELAY: Duration = Duration::from_millis(1_200);
@@ -53,7 +56,7 @@ fn config_at(addresses: &[String], prefix: &str) -> ZooKeeperConfig {
 /// A gateway to the first member of each of these.
 fn gateways(ensembles: &[&ZooKeeperEnsemble]) -> Network {
     let addresses: Vec<_> = ensembles.iter().map(|ensemble| ensemble.member(0).address()).collect();
-    Network::start_for(Protocol::Bytes, &addresses, 1).unwrap()
+    every_store::gateways(&addresses)
 }
 
 /// Closes the connections of these gateways, and new ones too until they recover.

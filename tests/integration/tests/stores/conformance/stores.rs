@@ -15,10 +15,11 @@ use redlock::env::{Env, RandomError};
 use redlock::node::Node;
 use redlock::testing::conformance::{self, Need, Outcome, Subject};
 use redlock::testing::real_env;
-use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisCluster, ZooKeeperEnsemble};
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisCluster, RedisFleet, ZooKeeperEnsemble};
 use redlock::{Instant, Protections};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::servers::Servers;
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, redis_config, steady_cluster};
 
 /// The safeguards that a store enforces itself, each with a check that fails without it.
@@ -102,21 +103,41 @@ fn pass_in_turn(new_subject: NewSubject<'_>) -> Vec<&'static str> {
     passed
 }
 
+/// Lets the suite inject the faults that these servers can have.
+fn with_faults(subject: Subject, servers: &Arc<Servers>) -> Subject {
+    let [pause, resume, forget, restart] = [(); 4].map(|()| Arc::clone(servers));
+    let subject = match **servers {
+        Servers::Cluster(_) => return subject,
+        // A directory has no process to restart. All its state is on disk.
+        Servers::Directory(_) => return subject.restarting(|| {}),
+        Servers::Redis(_) | Servers::Memcached(_) => {
+            subject.forgetting(move || forget.flush().unwrap()).names(["#redlock:marker", "#redlock:top"])
+        }
+        _ => subject,
+    };
+
+    subject
+        .pausing(move || pause.members()[0].pause().unwrap(), move || resume.members()[0].resume().unwrap())
+        .restarting(move || restart.restart().unwrap())
+}
+
 /// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is
 /// off.
 fn keeps_the_contract(
     pass: fn(NewSubject<'_>) -> Vec<&'static str>,
     safeguards: &[(&str, &str)],
     open: impl Fn(&str, Arc<dyn Env>, Protections) -> Arc<dyn Node> + Send + Sync + 'static,
-    hooked: impl Fn(Subject) -> Subject,
+    servers: Servers,
 ) {
+    let servers = Arc::new(servers);
     let open = Arc::new(open);
     let subject = |protections| {
         let (env, open) = (real_env().unwrap(), Arc::clone(&open));
         let of_nodes = Arc::clone(&env);
-        hooked(Subject::new(Arc::new(WithoutTokio(env)), move |namespace| {
+        let subject = Subject::new(Arc::new(WithoutTokio(env)), move |namespace| {
             open(namespace, Arc::clone(&of_nodes), protections)
-        }))
+        });
+        with_faults(subject, &servers)
     };
     let revokes = pass(&|| subject(Protections::default())).contains(&OF_REVOCATIONS.1);
 
@@ -129,8 +150,8 @@ fn keeps_the_contract(
 }
 
 fn redis(redis: RedisKind, restart_guard: bool) {
-    let server = Arc::new(redis.options().start().unwrap());
-    let url = server.admin_url();
+    let fleet = RedisFleet::start_with(1, &redis.options()).unwrap();
+    let url = fleet.server(0).admin_url();
     keeps_the_contract(
         pass_side_by_side,
         if restart_guard { &SAFEGUARDS } else { &OF_DEADLINES },
@@ -138,14 +159,7 @@ fn redis(redis: RedisKind, restart_guard: bool) {
             let config = redis_config(&url).prefix(namespace).restart_guard(restart_guard);
             RedisNode::start(config, env, protections).unwrap()
         },
-        |subject| {
-            let [pause, resume, forget, restart] = [(); 4].map(|()| Arc::clone(&server));
-            subject
-                .pausing(move || pause.pause().unwrap(), move || resume.resume().unwrap())
-                .forgetting(move || drop(forget.command(&["FLUSHALL"]).unwrap()))
-                .restarting(move || restart.restart().unwrap())
-                .names(["#redlock:marker", "#redlock:top"])
-        },
+        Servers::Redis(fleet),
     );
 }
 
@@ -172,12 +186,12 @@ fn a_cluster() {
                 RedisConfig::cluster(&addresses).unwrap().connect_timeout(CONNECT_TIMEOUT).prefix(namespace);
             RedisClusterNode::start(config, env, protections).unwrap()
         },
-        |subject| subject,
+        Servers::Cluster(Box::new(cluster)),
     );
 }
 
 fn memcached(restart_guard: bool) {
-    let server = Arc::new(MemcachedServer::start().unwrap());
+    let server = MemcachedServer::start().unwrap();
     let url = server.url();
     let (own, marker) = (&SAFEGUARDS[..4], &SAFEGUARDS[6..]);
     keeps_the_contract(
@@ -188,13 +202,7 @@ fn memcached(restart_guard: bool) {
             let config = config.prefix(namespace).restart_guard(restart_guard);
             MemcachedNode::start(config, env, protections).unwrap()
         },
-        |subject| {
-            let [pause, resume, forget, restart] = [(); 4].map(|()| Arc::clone(&server));
-            subject
-                .pausing(move || pause.pause().unwrap(), move || resume.resume().unwrap())
-                .forgetting(move || drop(forget.talk("flush_all\r\n", "\r\n").unwrap()))
-                .restarting(move || restart.restart().unwrap())
-        },
+        Servers::Memcached(vec![server]),
     );
 }
 
@@ -212,7 +220,7 @@ fn a_memcached_with_a_marker() {
 fn an_etcd() {
     // With fsync, a busy disk delays the checks beyond their timeouts. A killed process loses no
     // write.
-    let ensemble = Arc::new(EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap());
+    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
     let url = ensemble.url();
 
     keeps_the_contract(
@@ -225,21 +233,14 @@ fn an_etcd() {
             let config = EtcdConfig::from_url(&url).unwrap().connect_timeout(LIMIT).prefix(namespace);
             EtcdNode::start(config, env, protections).unwrap()
         },
-        |subject| {
-            let [pause, resume, restart] = [(); 3].map(|()| Arc::clone(&ensemble));
-            subject
-                .pausing(move || pause.member(0).pause().unwrap(), move || resume.member(0).resume().unwrap())
-                .restarting(move || restart.member(0).restart().unwrap())
-        },
+        Servers::Etcd(Box::new(ensemble)),
     );
 }
 
 /// A user's etcd, on which no client has stored an id.
 #[cfg(feature = "etcd")]
-fn new_etcd() -> (redlock_testkit::servers::Servers, Subject) {
-    use redlock_testkit::servers::{Layout, Options};
-
-    let servers = Options { ensemble_size: 1, ..Options::default() }.start(Layout::Etcd).unwrap();
+fn new_etcd() -> (Servers, Subject) {
+    let servers = crate::every_store::stores::etcd().start().servers;
     servers.flush().unwrap();
 
     let config = EtcdConfig::new(servers.addresses()).unwrap().connect_timeout(LIMIT);
@@ -270,7 +271,7 @@ fn new_etcd_passes_all_checks_side_by_side() {
 
 #[test]
 fn a_zookeeper() {
-    let ensemble = Arc::new(ZooKeeperEnsemble::start(1).unwrap());
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let url = ensemble.url();
     keeps_the_contract(
         pass_side_by_side,
@@ -280,12 +281,7 @@ fn a_zookeeper() {
                 ZooKeeperConfig::from_url(&url).unwrap().connect_timeout(CONNECT_TIMEOUT).prefix(namespace);
             ZooKeeperNode::start(config, env, protections).unwrap()
         },
-        |subject| {
-            let [pause, resume, restart] = [(); 3].map(|()| Arc::clone(&ensemble));
-            subject
-                .pausing(move || pause.member(0).pause().unwrap(), move || resume.member(0).resume().unwrap())
-                .restarting(move || restart.member(0).restart().unwrap())
-        },
+        Servers::ZooKeeper(ensemble),
     );
 }
 
@@ -299,7 +295,6 @@ fn a_directory() {
         move |namespace, env, protections| {
             FileNode::start(FileConfig::new(&path).prefix(namespace), env, protections).unwrap()
         },
-        // A directory has no process to restart. All its state is on disk.
-        |subject| subject.restarting(|| {}),
+        Servers::Directory(directory),
     );
 }

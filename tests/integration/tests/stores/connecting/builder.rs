@@ -1,11 +1,14 @@
-//! Login, TLS and sockets for nodes that are given by URL.
+//! Logins, sockets and timeouts for nodes that are given by URL.
 
+use redlock::LockName;
 use redlock::node::NodeErrorKind;
 use redlock::testing::servers::MemcachedServer;
-use redlock::{LockName, TlsFiles};
-use redlock_testkit::support::Certificates;
 
 use super::*;
+
+on_stores! {
+    tiny_connect_timeout_fails_the_build: [redis, memcached, etcd, zookeeper],
+}
 
 #[test]
 fn a_login_in_the_url_takes_precedence() {
@@ -48,52 +51,12 @@ fn a_waiter_is_woken_over_a_unix_socket() {
     block_on(released).unwrap();
 }
 
-fn probe_pinned(url: &str, pinned: &Certificates) -> Result<(), NodeError> {
-    probe(&node(&client(url).tls(TlsFiles::platform().ca(pinned.path("server.crt"))))).map(drop)
-}
-
-#[test]
-fn a_server_certificate_in_the_ca_file_is_trusted() {
-    for files in [Certificates::self_signed(4_000), Certificates::new()] {
-        let redis = RedisServer::options().tls(files.server(false)).start().unwrap();
-        let memcached = MemcachedServer::options().tls(files.server(false)).start().unwrap();
-        #[cfg(feature = "etcd")]
-        let etcd =
-            redlock::testing::servers::EtcdEnsemble::options().tls(files.server(false)).start(1).unwrap();
-        for url in [
-            redis.tls_url().unwrap(),
-            memcached.url(),
-            #[cfg(feature = "etcd")]
-            etcd.url(),
-        ] {
-            probe_pinned(&url, &files).unwrap();
-            let error = probe_pinned(&url, &Certificates::self_signed(4_000)).unwrap_err();
-            assert_eq!(error.kind, NodeErrorKind::Tls, "{error}");
-        }
-    }
-}
-
-#[test]
-fn an_expired_certificate_in_the_ca_file_is_refused() {
-    let files = Certificates::self_signed(2_001);
-    let server = RedisServer::options().tls(files.server(false)).start().unwrap();
-    let error = probe_pinned(&server.tls_url().unwrap(), &files).unwrap_err();
-    assert!(error.detail.contains("has expired"), "{error}");
-}
-
-#[test]
-fn tiny_connect_timeout_fails_the_build() {
+fn tiny_connect_timeout_fails_the_build(store: Store) {
     let hole = super::dead_ends::BlackHole::new();
-    let schemes =
-        ["redis", "memcached", "zookeeper"].into_iter().chain(cfg!(feature = "etcd").then_some("etcd"));
+    let builder = client_at(store, &hole.address).node_timeout(Duration::from_millis(100));
+    let build = builder.connect_timeout(Duration::from_nanos(1)).build();
+    let building = std::thread::spawn(|| block_on(build));
 
-    for scheme in schemes {
-        let builder =
-            client(&format!("{scheme}://{}", hole.address)).node_timeout(Duration::from_millis(100));
-        let build = builder.connect_timeout(Duration::from_nanos(1)).build();
-        let building = std::thread::spawn(|| block_on(build));
-
-        eventually("the build returns", || building.is_finished());
-        assert!(building.join().unwrap().is_err(), "{scheme}");
-    }
+    eventually("the build returns", || building.is_finished());
+    assert!(building.join().unwrap().is_err());
 }

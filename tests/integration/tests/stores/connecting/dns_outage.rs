@@ -1,16 +1,25 @@
 //! A running client reconnects to its servers while lookups hang or fail.
 
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisSentinels, ZooKeeperEnsemble};
+use redlock::testing::servers::{RedisCluster, RedisSentinels};
 use redlock_testkit::asking::acquire;
-use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::resolver::{Outage, Resolver};
+use redlock_testkit::servers::Servers;
 use redlock_testkit::support::{Certificates, LIMIT, steady_sentinels};
 
 use super::*;
 
-fn assert_reconnects(builder: LocksBuilder, address: String) {
-    let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
+on_stores! {
+    client_reconnects: [redis, memcached, etcd, zookeeper],
+    client_reconnects_with_tls: [redis, memcached],
+    restarted_server_needs_dns: [redis, unguarded_redis, memcached, unguarded_memcached],
+    stranger_needs_dns: [sentinel, etcd, zookeeper],
+    first_server_needs_dns: [redis, memcached, etcd],
+    timeout_names_the_lookup: [etcd, zookeeper],
+}
+
+fn assert_reconnects(builder: LocksBuilder, address: &str) {
+    let network = gateways(&[address]);
     let proxy = network.proxy(0, 0);
 
     let reconnect_during = |outage| {
@@ -30,14 +39,17 @@ fn assert_reconnects(builder: LocksBuilder, address: String) {
     eventually("the error names DNS", || probe(&node).is_err_and(|error| error.detail.contains("DNS")));
 }
 
-#[test]
-fn redis_reconnects_with_tls() {
-    let files = Certificates::for_server("node.test");
-    let server = RedisServer::options().tls(files.server(true)).start().unwrap();
-    set_password(&server, "secret");
+/// Only the fake resolver knows the name, so this also shows that no client library repeats the
+/// lookup.
+fn client_reconnects(store: Store) {
+    let server = store.start();
+    assert_reconnects(client_at(store, "node.test"), &server.address);
+}
 
-    let builder = client("rediss://node.test").login("locker", "secret").tls(files.mutual());
-    assert_reconnects(builder, tls_address(&server));
+fn client_reconnects_with_tls(store: Store) {
+    let files = Certificates::for_server("node.test");
+    let server = store.start_with_tls(&files, true);
+    assert_reconnects(server.add_node(without_nodes(), "node.test").tls(files.mutual()), &server.address);
 }
 
 /// Makes the C library translate its message for `EAI_AGAIN`, with a locale and a catalogue in
@@ -97,27 +109,6 @@ fn translated_lookup_error_keeps_the_address() {
 }
 
 #[test]
-fn memcached_reconnects() {
-    let server = MemcachedServer::start().unwrap();
-    assert_reconnects(client("memcached://node.test"), server.address());
-}
-
-#[cfg(feature = "etcd")]
-#[test]
-fn etcd_reconnects() {
-    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
-    assert_reconnects(client("etcd://node.test"), ensemble.addresses().remove(0));
-}
-
-/// Only the fake resolver knows the name, so this also shows that the client library does not
-/// repeat the lookup.
-#[test]
-fn zookeeper_reconnects() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    assert_reconnects(client("zookeeper://node.test"), ensemble.addresses().remove(0));
-}
-
-#[test]
 fn sentinel_is_still_asked_for_its_master() {
     let group = steady_sentinels(RedisSentinels::start().unwrap());
     let resolver = Resolver::new(&[&group.sentinel_addresses()[0]]);
@@ -158,82 +149,41 @@ fn assert_waits_for_dns(builder: LocksBuilder, address: &str, replace: impl FnOn
     node
 }
 
-#[test]
-fn new_redis_is_used_only_after_dns_has_answered() {
-    for is_guarded in [false, true] {
-        let server = RedisServer::start().unwrap();
-        let builder = client("redis://node.test").restart_guard(is_guarded);
+fn restarted_server_needs_dns(store: Store) {
+    let server = store.start();
+    let builder = client_at(store, "node.test").restart_guard(store.is_guarded);
 
-        let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
-        eventually("the node reconnects", || probe(&node).is_ok());
-    }
+    let node = assert_waits_for_dns(builder, &server.address, || server.servers.restart().unwrap());
+    eventually("the node reconnects", || probe(&node).is_ok());
 }
 
-#[test]
-fn new_memcached_is_used_only_after_dns_has_answered() {
-    for is_guarded in [false, true] {
-        let server = MemcachedServer::start().unwrap();
-        let builder = client("memcached://node.test").restart_guard(is_guarded);
-
-        let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
-        eventually("the node reconnects", || probe(&node).is_ok());
-    }
-}
-
-/// `stop_own` ends the connections that do not pass the named address.
-fn assert_leaves_stranger(builder: LocksBuilder, own: &[String], stranger: &str, stop_own: impl FnOnce()) {
-    let network = Network::start_for(Protocol::Bytes, own, 1).unwrap();
+fn stranger_needs_dns(store: Store) {
+    let [own, stranger] = [(); 2].map(|()| store.start());
+    let network = gateways(&[&own.address]);
     let proxy = network.proxy(0, 0);
     let resolver = Resolver::new(&[&proxy.reached_at()]);
-    let locks = block_on(builder.env(resolver.clone()).build()).unwrap();
+    let locks = block_on(client_at(store, "node.test").env(resolver.clone()).build()).unwrap();
     let node = &locks.nodes()[0];
 
     resolver.begin_outage(Outage::Fails);
-    proxy.lead_to(stranger);
+    proxy.lead_to(&stranger.address);
     proxy.reset();
-    stop_own();
+    if let Servers::Sentinel(group) = &own.servers {
+        // These connections do not pass the named address.
+        (1..3).for_each(|index| group.sentinel(index).kill());
+        group.server(0).kill();
+    }
     eventually("the node waits for DNS", || probe(node).is_err_and(|error| is_without_fallback(&error)));
 
     resolver.end_outage();
     eventually("the node reconnects", || probe(node).is_ok());
 }
 
-#[cfg(feature = "etcd")]
-#[test]
-fn another_etcd_is_left_unless_dns_confirms_it() {
-    let [own, stranger] = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
-    assert_leaves_stranger(client("etcd://node.test"), &own.addresses(), &stranger.addresses()[0], || ());
-}
-
-#[test]
-fn another_zookeeper_is_left_unless_dns_confirms_it() {
-    let [own, stranger] = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
-    assert_leaves_stranger(
-        client("zookeeper://node.test"),
-        &own.addresses(),
-        &stranger.addresses()[0],
-        || (),
-    );
-}
-
-#[test]
-fn another_sentinel_is_ignored_unless_dns_confirms_it() {
-    let [own, stranger] = [(); 2].map(|()| steady_sentinels(RedisSentinels::start().unwrap()));
-    let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, ["sentinel.test"]).unwrap();
-
-    let builder = without_nodes().redis(config);
-    let stop_own = || {
-        (1..3).for_each(|index| own.sentinel(index).kill());
-        own.server(0).kill();
-    };
-    assert_leaves_stranger(builder, &own.sentinel_addresses(), &stranger.sentinel_addresses()[0], stop_own);
-}
-
 #[test]
 fn another_cluster_is_ignored_unless_dns_confirms_it() {
     // A lone master would not know its own IP address.
     let [own, stranger] = [(); 2].map(|()| RedisCluster::start(2).unwrap());
-    let network = Network::start_for(Protocol::Bytes, &own.addresses(), 1).unwrap();
+    let network = gateways(&own.addresses());
     let proxy = network.proxy(0, 0);
     let resolver = Resolver::new(&[&proxy.reached_at()]);
     let node =
@@ -255,53 +205,32 @@ fn another_cluster_is_ignored_unless_dns_confirms_it() {
     eventually("the node reconnects", || probe(&node).is_ok());
 }
 
-#[test]
-fn unguarded_client_does_not_meet_its_first_server_at_a_remembered_address() {
-    let server = RedisServer::start().unwrap();
-    server.kill();
-    let resolver = Resolver::new(&[&server.address()]);
-    let node = node(&client("redis://node.test").env(resolver.clone()));
+/// The client has never reached the server at the address that it remembers.
+fn first_server_needs_dns(store: Store) {
+    let server = store.start();
+    server.servers.kill_all();
+    let resolver = Resolver::new(&[&server.address]);
+    let node = node(&client_at(store, "node.test").env(resolver.clone()));
     probe(&node).unwrap_err();
 
     resolver.begin_outage(Outage::Fails);
     eventually("the outage has begun", || probe(&node).unwrap_err().detail.contains("DNS"));
-    server.restart().unwrap();
-    await_end_of_fallback(&node);
-}
-
-/// `start` starts a server that the client has never reached.
-fn assert_first_ensemble_needs_dns(url: &str, address: &str, start: impl FnOnce()) {
-    let resolver = Resolver::new(&[address]);
-    let node = node(&client(url).env(resolver.clone()));
-    probe(&node).unwrap_err();
-
-    resolver.begin_outage(Outage::Fails);
-    eventually("the outage has begun", || probe(&node).unwrap_err().detail.contains("DNS"));
-    start();
-    eventually("the node waits for DNS", || probe(&node).is_err_and(|error| is_without_fallback(&error)));
+    server.servers.restart().unwrap();
+    if store.layout.is_ensemble() {
+        // Only its first reply shows the client that it does not know this ensemble.
+        eventually("the node waits for DNS", || probe(&node).is_err_and(|error| is_without_fallback(&error)));
+    } else {
+        await_end_of_fallback(&node);
+    }
 
     resolver.end_outage();
     eventually("the node connects", || probe(&node).is_ok());
 }
 
-#[cfg(feature = "etcd")]
-#[test]
-fn first_etcd_is_used_only_after_dns_has_answered() {
-    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
-    ensemble.member(0).kill();
-
-    let start = || ensemble.member(0).restart().unwrap();
-    assert_first_ensemble_needs_dns("etcd://node.test", &ensemble.addresses()[0], start);
-}
-
 #[test]
 #[ignore = "second tier: needs much CPU time"]
-fn first_zookeeper_is_used_only_after_dns_has_answered() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    ensemble.member(0).kill();
-
-    let start = || ensemble.member(0).restart().unwrap();
-    assert_first_ensemble_needs_dns("zookeeper://node.test", &ensemble.addresses()[0], start);
+fn first_zookeeper_needs_dns() {
+    first_server_needs_dns(stores::zookeeper());
 }
 
 #[test]
@@ -329,10 +258,11 @@ fn new_client_names_the_lookup_that_it_waits_for() {
     }
 }
 
-fn assert_timeout_names_the_lookup(url: &str) {
+fn timeout_names_the_lookup(store: Store) {
     let resolver = Resolver::new(&[]);
     resolver.begin_outage(Outage::Hangs);
-    let builder = without_nodes().nodes([url]).connect_timeout(LIMIT).node_timeout(Duration::from_millis(50));
+    let builder =
+        client_at(store, "node.test").connect_timeout(LIMIT).node_timeout(Duration::from_millis(50));
     let locks = block_on(builder.env(resolver).start_without_quorum().build()).unwrap();
 
     for limit in [0, 10, 200] {
@@ -340,15 +270,4 @@ fn assert_timeout_names_the_lookup(url: &str) {
         let error = block_on(lock.acquire()).unwrap_err().to_string();
         assert_eq!(error.matches("DNS lookup of node.test").count(), 1, "{error}");
     }
-}
-
-#[cfg(feature = "etcd")]
-#[test]
-fn etcd_timeout_names_the_lookup() {
-    assert_timeout_names_the_lookup("etcd://node.test");
-}
-
-#[test]
-fn zookeeper_timeout_names_the_lookup() {
-    assert_timeout_names_the_lookup("zookeeper://node.test");
 }

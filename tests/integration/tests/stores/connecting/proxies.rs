@@ -4,7 +4,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use redlock::testing::servers::MemcachedServer;
-use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::router;
 
 use super::dead_ends::closed_port;
@@ -128,19 +127,6 @@ fn holder_stops_without_moving_if_the_proxy_leads_to_both_servers_in_turn() {
     targets.lock().unwrap().push(new.address());
     eventually("the lock is lost", || !guard.is_valid());
     assert_eq!(new.command(&["DBSIZE"]).unwrap().integer(), Some(0));
-}
-
-#[test]
-fn moved_name_is_no_switched_proxy() {
-    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
-    let resolver = Resolver::new(&[&old.address()]);
-    let builder = client("redis://server.test").env(resolver.clone());
-    let (_locks, guard) = holder(builder.restart_guard(true).ttl(SHORT_TTL).max_ttl(SHORT_TTL));
-
-    resolver.set(&[&new.address()]);
-
-    eventually("the lock is restored on the new server", || !new.lock_keys().unwrap().is_empty());
-    assert!(guard.is_valid());
 }
 
 #[test]

@@ -1,9 +1,6 @@
 //! Clients reconnect with TLS 1.2 and 1.3, whether or not the server can resume their sessions.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Mutex;
-use std::{mem, thread};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use redlock::backend::redis::{RedisConfig, TlsFiles};
 use redlock::testing::servers::{RedisCluster, RedisOptions};
@@ -64,42 +61,10 @@ fn client_starts_on_a_cluster_without_a_session_cache() {
     }
 }
 
-/// The name of the authority, which is part of each certificate. TLS 1.2 sends those unencrypted.
-const ISSUER: &[u8] = b"test authority";
-
-/// Relays connections to a server. Returns its own address, and all bytes that the server has sent.
-fn record_replies(server: &str) -> (SocketAddr, Arc<Mutex<Vec<u8>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let server: SocketAddr = server.parse().unwrap();
-    let replies = Arc::default();
-
-    let recorded = Arc::clone(&replies);
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let Ok(server) = TcpStream::connect(server) else { return };
-            relay(client.try_clone().unwrap(), server.try_clone().unwrap(), Arc::default());
-            relay(server, client, Arc::clone(&recorded));
-        }
-    });
-    (address, replies)
-}
-
-fn relay(mut from: TcpStream, mut to: TcpStream, recorded: Arc<Mutex<Vec<u8>>>) {
-    thread::spawn(move || {
-        let mut bytes = [0; 4_096];
-        while let Ok(count @ 1..) = from.read(&mut bytes) {
-            recorded.lock().unwrap().extend(&bytes[..count]);
-            let _ = to.write_all(&bytes[..count]);
-        }
-        let _ = to.shutdown(Shutdown::Both);
-    });
-}
-
-/// Whether the server has sent its certificate since the last call.
-fn saw_full_handshake(replies: &Mutex<Vec<u8>>) -> bool {
-    let bytes = mem::take(&mut *replies.lock().unwrap());
-    bytes.windows(ISSUER.len()).any(|window| window == ISSUER)
+/// Whether a client of TLS 1.2 sends its certificate (11) or its key (16) in a handshake record. It
+/// sends neither if it resumes a session.
+fn is_full_handshake(request: &[u8]) -> bool {
+    matches!(request, [22, 3, 3, _, _, 11 | 16, ..])
 }
 
 #[test]
@@ -111,14 +76,21 @@ fn only_a_client_without_a_certificate_resumes_sessions() {
     let (login, address) = url.rsplit_once('@').unwrap();
 
     for (identity, must_resume) in [(files.trusting(), true), (files.mutual(), false)] {
-        let (relay, replies) = record_replies(address);
-        let node = node(&client(&format!("{login}@{relay}")).tls(identity));
+        let network = gateways(&[address]);
+        let saw_full_handshake = Arc::new(AtomicBool::new(false));
+        let seen = Arc::clone(&saw_full_handshake);
+        network.proxy(0, 0).inject(move |request| {
+            seen.fetch_or(is_full_handshake(request), Ordering::SeqCst);
+            None
+        });
+
+        let node = node(&client(&format!("{login}@{}", network.proxy(0, 0).reached_at())).tls(identity));
         probe(&node).unwrap();
-        assert!(saw_full_handshake(&replies));
+        assert!(saw_full_handshake.swap(false, Ordering::SeqCst));
 
         server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
         eventually("the node is back", || probe(&node).is_ok());
 
-        assert_eq!(saw_full_handshake(&replies), !must_resume);
+        assert_eq!(saw_full_handshake.swap(false, Ordering::SeqCst), !must_resume);
     }
 }

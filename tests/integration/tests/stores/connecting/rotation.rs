@@ -3,9 +3,8 @@
 use std::fs;
 
 use redlock::LockName;
-use redlock::backend::zookeeper::ZooKeeperConfig;
 use redlock::node::NodeErrorKind;
-use redlock::testing::servers::{MemcachedServer, ZooKeeperEnsemble, free_port};
+use redlock::testing::servers::MemcachedServer;
 use redlock_testkit::support::Certificates;
 use tempfile::NamedTempFile;
 
@@ -131,16 +130,28 @@ fn memcached_reconnects_with_new_secrets() {
     eventually("the node is back", || probe(&node).is_ok());
 }
 
+fn assert_holder_outlasts_new_certificates(store: Store) {
+    let files = Certificates::new();
+    let server = store.start_with_tls(&files, true);
+    let builder = client_at(store, &server.address).tls(files.mutual()).ttl(Duration::from_secs(60));
+    let guard = hold(builder.start_without_quorum());
+
+    reissue(&files);
+    server.servers.restart().unwrap();
+
+    assert_renews(&guard);
+}
+
 #[cfg(feature = "etcd")]
 #[test]
 fn an_etcd_holder_outlasts_new_certificates() {
-    let files = Certificates::new();
-    let ensemble =
-        redlock::testing::servers::EtcdEnsemble::options().tls(files.server(true)).start(1).unwrap();
-    let guard = hold(client(&ensemble.url()).tls(files.mutual()));
-    reissue(&files);
-    ensemble.member(0).restart().unwrap();
-    assert_renews(&guard);
+    assert_holder_outlasts_new_certificates(stores::etcd());
+}
+
+#[test]
+#[ignore = "second tier: needs much CPU time"]
+fn a_zookeeper_session_outlasts_new_certificates() {
+    assert_holder_outlasts_new_certificates(stores::zookeeper());
 }
 
 #[cfg(feature = "etcd")]
@@ -156,31 +167,5 @@ fn an_etcd_holder_outlasts_a_new_password() {
         block_on(guard.extend()).is_err_and(|error| error.to_string().contains("ends with white space"))
     });
     fs::write(&password, "second").unwrap();
-    assert_renews(&guard);
-}
-
-#[test]
-#[ignore = "second tier: needs much CPU time"]
-fn a_zookeeper_session_outlasts_new_certificates() {
-    let files = Certificates::new();
-    let port = free_port("127.0.0.1").unwrap();
-    let session = Duration::from_secs(120);
-    let ensemble = ZooKeeperEnsemble::options()
-        .longest_session(session)
-        .setting("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
-        .setting("secureClientPort", &port.to_string())
-        .setting("secureClientPortAddress", "127.0.0.1")
-        .setting("ssl.keyStore.location", &files.text("server.pem"))
-        .setting("ssl.trustStore.location", &files.text("ca.pem"))
-        .setting("ssl.clientAuth", "need")
-        .start(1)
-        .unwrap();
-
-    let config = ZooKeeperConfig::new([format!("127.0.0.1:{port}")]).unwrap().session_timeout(session);
-    let guard =
-        hold(without_nodes().zookeeper(config).tls(files.mutual()).ttl(session / 2).start_without_quorum());
-
-    reissue(&files);
-    ensemble.member(0).restart().unwrap();
     assert_renews(&guard);
 }

@@ -1,12 +1,14 @@
 //! Two addresses of a running client come to lead to one server, which must count once.
 
-use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisFleet, ZooKeeperEnsemble};
+use redlock::testing::servers::RedisFleet;
 use redlock::{BuildError, Occupancy, ReleaseError};
 use redlock_testkit::resolver::Resolver;
 
-use super::dead_ends::closed_port;
 use super::*;
+
+on_stores! {
+    server_counts_once: [cluster, memcached, etcd, zookeeper],
+}
 
 const HOSTS: [&str; 3] = ["a.test", "b.test", "c.test"];
 /// Short, so that the client resolves often.
@@ -14,11 +16,14 @@ const TTL: Duration = SHORT_TTL;
 const DUPLICATE: &str = "it is the same server as";
 
 /// A client whose nodes are the first of the [`HOSTS`], at these addresses.
-fn resolving(scheme: &str, addresses: &[String]) -> (LocksBuilder, Arc<Resolver>) {
+fn resolving(store: Store, addresses: &[String]) -> (LocksBuilder, Arc<Resolver>) {
     let resolver = Resolver::new(&[]);
-    HOSTS.iter().zip(addresses).for_each(|(host, address)| resolver.set_host(host, address));
-    let urls = HOSTS[..addresses.len()].iter().map(|host| format!("{scheme}://{host}"));
-    (short(without_nodes()).env(resolver.clone()).nodes(urls), resolver)
+    let mut builder = short(without_nodes()).env(resolver.clone());
+    for (host, address) in HOSTS.iter().zip(addresses) {
+        resolver.set_host(host, address);
+        builder = store.add_node(builder, host);
+    }
+    (builder, resolver)
 }
 
 fn short(builder: LocksBuilder) -> LocksBuilder {
@@ -64,7 +69,7 @@ fn assert_counts_once(locks: &Locks) {
 fn redis_counts_once_with_and_without_a_marker() {
     for has_marker in [true, false] {
         let fleet = RedisFleet::start(3).unwrap();
-        let (builder, resolver) = resolving("redis", &addresses(&fleet));
+        let (builder, resolver) = resolving(stores::redis(), &addresses(&fleet));
         let locks = block_on(builder.restart_guard(has_marker).init()).unwrap();
 
         resolver.set_host(HOSTS[0], &fleet.server(1).address());
@@ -88,7 +93,7 @@ fn redis_counts_once_with_and_without_a_marker() {
 
 /// A lock on three servers, whose holder then reaches the second one twice.
 fn hold_and_move(fleet: &RedisFleet) -> (Locks, LockGuard) {
-    let (builder, resolver) = resolving("redis", &addresses(fleet));
+    let (builder, resolver) = resolving(stores::redis(), &addresses(fleet));
     let locks = block_on(builder.init()).unwrap();
     let guard = block_on(locks.lock("job").acquire()).unwrap();
     eventually("all servers have the lock", || {
@@ -124,53 +129,13 @@ fn one_server_is_no_majority_for_a_loss() {
     assert!(matches!(error, ReleaseError::Unconfirmed { .. }), "{error}");
 }
 
-#[test]
-fn memcached_counts_once() {
-    let servers = [(); 2].map(|()| MemcachedServer::start().unwrap());
-    let (builder, resolver) = resolving("memcached", &servers.each_ref().map(MemcachedServer::address));
-    let locks = block_on(builder.restart_guard(true).init()).unwrap();
-    resolver.set_host(HOSTS[0], &servers[1].address());
-    assert_counts_once(&locks);
-}
+fn server_counts_once(store: Store) {
+    let [first, second] = [(); 2].map(|()| store.start());
+    let (builder, resolver) = resolving(store, &[first.address.clone(), second.address.clone()]);
+    let locks = block_on(builder.restart_guard(store.is_guarded).init()).unwrap();
 
-#[cfg(feature = "etcd")]
-#[test]
-fn etcd_counts_once() {
-    let ensembles = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
-    let addresses = ensembles.each_ref().map(|ensemble| ensemble.addresses().remove(0));
-    let (builder, resolver) = resolving("etcd", &addresses);
-    let locks = block_on(builder.restart_guard(true).build()).unwrap();
-    resolver.set_host(HOSTS[0], &addresses[1]);
-    assert_counts_once(&locks);
-}
-
-#[test]
-fn zookeeper_counts_once() {
-    use redlock::backend::zookeeper::ZooKeeperConfig;
-    let ensembles = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
-    let [old, new] = ensembles.each_ref().map(|ensemble| ensemble.addresses().remove(0));
-    // The client library gets the addresses of the fake resolver only if there are several.
-    let (closed, resolver) = (closed_port(), Resolver::new(&[&*old; 2]));
-    let moving = format!("localhost:{}", closed.local_addr().unwrap().port());
-    let config = |address: &str| ZooKeeperConfig::new([address]).unwrap();
-    let builder = without_nodes().env(resolver.clone()).zookeeper(config(&moving)).zookeeper(config(&new));
-    let locks = block_on(short(builder).build()).unwrap();
-    resolver.set(&[&*new; 2]);
-    assert_counts_once(&locks);
-}
-
-#[test]
-fn cluster_votes_once() {
-    let clusters = [(); 2].map(|()| RedisCluster::start(1).unwrap());
-    let resolver = Resolver::new(&[]);
-    let mut builder = short(without_nodes()).env(resolver.clone());
-    for (host, cluster) in HOSTS.into_iter().zip(&clusters) {
-        resolver.set_host(host, &cluster.addresses()[0]);
-        builder = builder.redis(RedisConfig::cluster([host]).unwrap());
-    }
-    let locks = block_on(builder.build()).unwrap();
-    resolver.set_host(HOSTS[0], &clusters[1].addresses()[0]);
-    assert_votes_once(&locks);
+    resolver.set_host(HOSTS[0], &second.address);
+    if store.layout == Layout::Cluster { assert_votes_once(&locks) } else { assert_counts_once(&locks) }
 }
 
 #[test]

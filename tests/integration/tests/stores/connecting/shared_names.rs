@@ -6,17 +6,24 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use redlock::BuildError;
-use redlock::backend::redis::RedisConfig;
 use redlock::node::NodeErrorKind;
-use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisSentinels};
+use redlock::testing::servers::{MemcachedServer, RedisCluster};
 use redlock_testkit::resolver::Resolver;
-use redlock_testkit::support::{Certificates, LIMIT, balancer, fake_server, steady_sentinels};
+use redlock_testkit::support::{Certificates, LIMIT, balancer, fake_server};
 
 use super::dead_ends::{BlackHole, closed_port};
 use super::*;
 
+on_stores! {
+    refusal_lasts_until_the_name_leads_to_one_server: [redis, memcached],
+    one_server_with_two_addresses_is_accepted: [redis, memcached],
+    address_that_refuses_connections_costs_no_wait: [redis, memcached],
+    silent_addresses_cost_one_node_timeout: [redis, memcached],
+    reconnect_asks_no_other_address: [redis, memcached],
+    name_of_all_members_is_accepted: [sentinel, cluster],
+}
+
 const REDIS: &str = "redis://node.test";
-const MEMCACHED: &str = "memcached://node.test";
 
 fn resolving(builder: LocksBuilder, addresses: &[String]) -> LocksBuilder {
     let addresses: Vec<_> = addresses.iter().map(String::as_str).collect();
@@ -24,8 +31,8 @@ fn resolving(builder: LocksBuilder, addresses: &[String]) -> LocksBuilder {
 }
 
 /// Another address of the same server.
-fn alias(address: String) -> String {
-    balancer(vec![address]).to_string()
+fn alias(server: &Running) -> String {
+    balancer(vec![server.address.clone()]).to_string()
 }
 
 /// Checks both orders of the addresses, and the report that `doctor` shows.
@@ -71,9 +78,10 @@ fn name_of_two_masters_is_refused_for_a_restricted_user() {
 #[test]
 fn name_of_two_masters_is_refused_with_tls() {
     let files = Certificates::for_server("node.test");
-    let servers = [(); 2].map(|()| RedisServer::options().tls(files.server(true)).start().unwrap());
+    let servers = [(); 2].map(|()| stores::redis().start_with_tls(&files, true));
 
-    assert_refused(|| client("rediss://node.test").tls(files.mutual()), servers.each_ref().map(tls_address));
+    let builder = || client(REDIS).tls(files.mutual());
+    assert_refused(builder, servers.each_ref().map(|server| server.address.clone()));
 }
 
 #[test]
@@ -86,37 +94,29 @@ fn name_of_two_memcached_is_refused() {
     }
 }
 
-#[test]
-fn refusal_lasts_until_the_name_leads_to_one_server() {
-    let redis = [(); 2].map(|()| RedisServer::start().unwrap());
-    let memcached = [(); 2].map(|()| MemcachedServer::start().unwrap());
+fn refusal_lasts_until_the_name_leads_to_one_server(store: Store) {
+    let [one, other] = [(); 2].map(|()| store.start());
+    let resolver = Resolver::new(&[&one.address, &other.address]);
+    let node = node(&client_at(store, "node.test").env(resolver.clone()));
 
-    for (url, [one, other]) in [
-        (REDIS, redis.each_ref().map(RedisServer::address)),
-        (MEMCACHED, memcached.each_ref().map(MemcachedServer::address)),
-    ] {
-        let resolver = Resolver::new(&[&one, &other]);
-        let node = node(&client(url).env(resolver.clone()));
+    // Each further attempt looks the name up again.
+    resolver.set_and_wait(&[&one.address, &other.address]);
+    assert_eq!(probe(&node).unwrap_err().kind, NodeErrorKind::Foreign);
 
-        // Each further attempt looks the name up again.
-        resolver.set_and_wait(&[&one, &other]);
-        assert_eq!(probe(&node).unwrap_err().kind, NodeErrorKind::Foreign);
-
-        resolver.set(&[&other]);
-        eventually("the node is accepted", || probe(&node).is_ok());
-        assert_locks(client(&url.replace("node.test", &other)), &[]);
-    }
+    resolver.set(&[&other.address]);
+    eventually("the node is accepted", || probe(&node).is_ok());
+    assert_locks(client_at(store, &other.address), &[]);
 }
 
-#[test]
-fn one_server_with_two_addresses_is_accepted() {
-    let redis = RedisServer::start().unwrap();
-    assert_locks(client(REDIS), &[redis.address(), alias(redis.address())]);
+fn one_server_with_two_addresses_is_accepted(store: Store) {
+    let server = store.start();
+    let addresses = [server.address.clone(), alias(&server)];
+    let builder = client_at(store, "node.test");
 
-    let memcached = MemcachedServer::start().unwrap();
-    let addresses = [memcached.address(), alias(memcached.address())];
-    drop(block_on(resolving(client(MEMCACHED).restart_guard(true), &addresses).init()).unwrap());
-    assert_locks(client(MEMCACHED), &addresses);
+    assert_locks(builder.clone(), &addresses);
+
+    drop(block_on(resolving(builder.clone().restart_guard(true), &addresses).init()).unwrap());
+    assert_locks(builder, &addresses);
 }
 
 #[test]
@@ -133,62 +133,47 @@ fn servers_that_cannot_grant_this_client_a_lock_are_no_rivals() {
 }
 
 /// `localhost` is such a name if the server listens on only one of 127.0.0.1 and ::1.
-#[test]
-fn address_that_refuses_connections_costs_no_wait() {
-    let redis = RedisServer::start().unwrap();
-    let memcached = MemcachedServer::start().unwrap();
+fn address_that_refuses_connections_costs_no_wait(store: Store) {
+    let server = store.start();
     let closed = closed_port();
     let closed = closed.local_addr().unwrap().to_string();
+    let builder = client_at(store, "node.test").node_timeout(LIMIT).connect_timeout(LIMIT);
 
     let started = Instant::now();
-    for (url, address) in [(REDIS, redis.address()), (MEMCACHED, memcached.address())] {
-        let builder = || client(url).node_timeout(LIMIT).connect_timeout(LIMIT);
-        assert_locks(builder(), &[address.clone(), closed.clone()]);
-        assert_locks(builder(), &[closed.clone(), address]);
-    }
+    assert_locks(builder.clone(), &[server.address.clone(), closed.clone()]);
+    assert_locks(builder, &[closed, server.address.clone()]);
     assert!(started.elapsed() < LIMIT);
 }
 
-#[test]
-fn silent_addresses_cost_one_node_timeout() {
-    let redis = RedisServer::start().unwrap();
-    let memcached = MemcachedServer::start().unwrap();
+fn silent_addresses_cost_one_node_timeout(store: Store) {
+    let server = store.start();
     let silent = BlackHole::new();
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addresses =
+        [server.address.clone(), silent.address.clone(), frozen.local_addr().unwrap().to_string()];
+    let builder = client_at(store, "node.test").node_timeout(Duration::from_secs(1)).connect_timeout(LIMIT);
 
-    for (url, address) in [(REDIS, redis.address()), (MEMCACHED, memcached.address())] {
-        let builder = client(url).node_timeout(Duration::from_secs(1)).connect_timeout(LIMIT);
-        let addresses = [address, silent.address.clone(), frozen.local_addr().unwrap().to_string()];
-
-        let started = Instant::now();
-        probe(&node(&resolving(builder, &addresses))).unwrap();
-        assert!(started.elapsed() < LIMIT / 2);
-    }
+    let started = Instant::now();
+    probe(&node(&resolving(builder, &addresses))).unwrap();
+    assert!(started.elapsed() < LIMIT / 2);
 }
 
-#[test]
-fn reconnect_asks_no_other_address() {
-    let redis = RedisServer::start().unwrap();
-    let memcached = MemcachedServer::start().unwrap();
+fn reconnect_asks_no_other_address(store: Store) {
+    let server = store.start();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     other.set_nonblocking(true).unwrap();
 
-    let restarts: [(_, _, &dyn Fn()); 2] = [
-        (REDIS, redis.address(), &|| redis.restart().unwrap()),
-        (MEMCACHED, memcached.address(), &|| memcached.restart().unwrap()),
-    ];
-    for (url, address, restart) in restarts {
-        // The first address accepts connections during the restart too, so no other one is needed.
-        let first = alias(address);
-        let resolver = Resolver::new(&[&first]);
-        let node = node(&client(url).env(resolver.clone()));
-        let before = node.incarnation().unwrap();
+    // The first address accepts connections during the restart too, so no other one is needed.
+    let first = alias(&server);
+    let resolver = Resolver::new(&[&first]);
+    let node = node(&client_at(store, "node.test").env(resolver.clone()));
+    let before = node.incarnation().unwrap();
 
-        resolver.set(&[&first, &other.local_addr().unwrap().to_string()]);
-        restart();
-        eventually("it has reconnected", || node.incarnation().is_some_and(|now| now != before));
-        assert!(other.accept().is_err());
-    }
+    resolver.set(&[&first, &other.local_addr().unwrap().to_string()]);
+    server.servers.restart().unwrap();
+
+    eventually("it has reconnected", || node.incarnation().is_some_and(|now| now != before));
+    assert!(other.accept().is_err());
 }
 
 #[test]
@@ -215,12 +200,7 @@ fn other_address_gets_no_password_without_a_valid_certificate() {
     assert!(!commands.text().unwrap().contains("cmdstat_auth"), "{commands:?}");
 }
 
-#[test]
-fn names_of_sentinels_and_of_cluster_members_are_accepted() {
-    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
-    assert_locks(without_nodes().redis(RedisConfig::cluster(["seed.test"]).unwrap()), &cluster.addresses());
-
-    let group = steady_sentinels(RedisSentinels::start().unwrap());
-    let config = RedisConfig::sentinel("mymaster", ["sentinel.test"]).unwrap();
-    assert_locks(without_nodes().redis(config), &group.sentinel_addresses());
+fn name_of_all_members_is_accepted(store: Store) {
+    let running = store.start();
+    assert_locks(client_at(store, "node.test"), &running.servers.addresses());
 }

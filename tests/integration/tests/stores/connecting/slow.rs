@@ -3,65 +3,32 @@
 use std::net::TcpListener;
 
 use futures::future::join_all;
-use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisCluster};
-use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::Certificates;
 
 use super::dead_ends::BlackHole;
 use super::*;
 
+on_stores! {
+    #[ignore = "second tier: needs real time"]
+    distant_node_works_with_the_defaults: [redis, cluster, memcached, etcd],
+}
+
 /// Locks with the default settings: the lookup takes 2 s, the first address is silent, and the
 /// second one has a round trip of 300 ms.
-fn assert_locks_from_afar(builder: LocksBuilder, address: String) {
-    let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
+fn distant_node_works_with_the_defaults(store: Store) {
+    let files = Certificates::for_server("node.test");
+    let server = store.start_with_tls(&files, true);
+    let builder =
+        server.add_node(Locks::builder(), "node.test").restart_guard(store.is_guarded).tls(files.mutual());
+
+    let network = gateways(&[&server.address]);
     network.proxy(0, 0).delay(Some(Duration::from_millis(150)..Duration::from_millis(151)), 0);
     let silent = BlackHole::new();
     let resolver =
         Resolver::slow(Duration::from_secs(2), &[&silent.address, &network.proxy(0, 0).reached_at()]);
     let locks = block_on(builder.env(resolver).init()).unwrap();
     assert_renews(&block_on(locks.lock("job").wait_at_most(Duration::from_secs(30)).acquire()).unwrap());
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn a_distant_redis_works_with_the_defaults() {
-    let files = Certificates::for_server("node.test");
-    let server = RedisServer::options().tls(files.server(true)).start().unwrap();
-    set_password(&server, "secret");
-    let builder =
-        Locks::builder().nodes(["rediss://node.test"]).login("locker", "secret").tls(files.mutual());
-    assert_locks_from_afar(builder, tls_address(&server));
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn a_distant_seed_works_with_the_defaults() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    let builder = Locks::builder().restart_guard(false).redis(RedisConfig::cluster(["seed.test"]).unwrap());
-    assert_locks_from_afar(builder, cluster.addresses().remove(0));
-}
-
-#[test]
-#[ignore = "second tier: needs real time"]
-fn a_distant_memcached_works_with_the_defaults() {
-    let files = Certificates::for_server("node.test");
-    let server = MemcachedServer::options().tls(files.server(true)).user("locker", "secret").start().unwrap();
-    let builder =
-        Locks::builder().nodes(["memcacheds://locker@node.test"]).password("secret").tls(files.mutual());
-    assert_locks_from_afar(builder, server.address());
-}
-
-#[cfg(feature = "etcd")]
-#[test]
-#[ignore = "second tier: needs real time"]
-fn a_distant_etcd_works_with_the_defaults() {
-    let files = Certificates::for_server("node.test");
-    let ensemble =
-        redlock::testing::servers::EtcdEnsemble::options().tls(files.server(true)).start(1).unwrap();
-    let builder = Locks::builder().nodes(["etcds://node.test"]).tls(files.mutual());
-    assert_locks_from_afar(builder, ensemble.addresses().remove(0));
 }
 
 #[test]

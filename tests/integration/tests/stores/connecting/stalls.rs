@@ -2,25 +2,26 @@
 
 use std::thread;
 
-use redlock::testing::servers::{MemcachedServer, ServerError};
-use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::support::LIMIT;
 
 use super::*;
+
+on_stores! {
+    requests_outlast_a_stall: [redis, memcached, etcd],
+}
 
 /// Longer than the minimum timeouts of the backends and of preflight, and than the default connect
 /// timeouts.
 const STALL: Duration = Duration::from_millis(5_500);
 
-fn assert_outlasts_stall(
-    url: &str,
-    pause: impl Fn() -> Result<(), ServerError>,
-    resume: impl Fn() -> Result<(), ServerError>,
-) {
-    let builder = Locks::builder().nodes([url]).restart_guard(false).start_without_quorum();
+fn requests_outlast_a_stall(store: Store) {
+    let running = store.start();
+    let server = running.servers.members()[0];
+    let builder =
+        store.add_node(Locks::builder(), &running.address).restart_guard(false).start_without_quorum();
     let locks = block_on(builder.ttl(LIMIT).node_timeout(LIMIT).build()).unwrap();
     let guard = block_on(locks.lock("held").wait_at_most(LIMIT).acquire()).unwrap();
-    pause().unwrap();
+    server.pause().unwrap();
     thread::scope(|scope| {
         scope.spawn(|| block_on(guard.extend()).unwrap());
         scope.spawn(|| assert!(block_on(locks.lock("free").try_acquire()).unwrap().is_some()));
@@ -29,41 +30,21 @@ fn assert_outlasts_stall(
         });
         scope.spawn(|| assert!(block_on(locks.readiness()).is_ready()));
         thread::sleep(STALL);
-        resume().unwrap();
+        server.resume().unwrap();
     });
-}
-
-#[test]
-fn requests_outlast_a_stall_of_redis() {
-    let server = RedisServer::start().unwrap();
-    assert_outlasts_stall(&server.url(), || server.pause(), || server.resume());
-}
-
-#[test]
-fn requests_outlast_a_stall_of_memcached() {
-    let server = MemcachedServer::start().unwrap();
-    assert_outlasts_stall(&server.url(), || server.pause(), || server.resume());
-}
-
-#[cfg(feature = "etcd")]
-#[test]
-fn requests_outlast_a_stall_of_etcd() {
-    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
-    assert_outlasts_stall(&ensemble.url(), || ensemble.member(0).pause(), || ensemble.member(0).resume());
 }
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn requests_outlast_a_stall_of_zookeeper() {
-    let ensemble = redlock::testing::servers::ZooKeeperEnsemble::start(1).unwrap();
-    assert_outlasts_stall(&ensemble.url(), || ensemble.member(0).pause(), || ensemble.member(0).resume());
+    requests_outlast_a_stall(stores::zookeeper());
 }
 
 #[test]
 #[ignore = "second tier: needs real time"]
 fn quarantine_ends_despite_a_long_round_trip() {
     let server = RedisServer::start().unwrap();
-    let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
+    let network = gateways(&[server.address()]);
     network.proxy(0, 0).delay(Some(Duration::from_millis(600)..Duration::from_millis(601)), 0);
     let ttl = Duration::from_secs(10);
     let builder = client(&network.proxy(0, 0).reached_at()).restart_guard(true).ttl(ttl).max_ttl(ttl);

@@ -1,9 +1,7 @@
-//! Users, certificates, and the errors for denied access.
+//! Users, and the errors for denied access.
 
 use redlock::node::{NodeError, NodeErrorKind};
-use redlock::{StoreConfigError, TlsFiles};
 use redlock_testkit::asking::raise;
-use redlock_testkit::support::Certificates;
 
 use super::*;
 
@@ -16,7 +14,7 @@ fn documented_permissions_suffice_and_missing_ones_are_named() {
     let ensemble = EtcdEnsemble::options().auth().start(1).unwrap();
     let config = config(&ensemble);
     let node = start(config.clone());
-    block_on(Arc::clone(&node).probe()).unwrap();
+    assert!(block_on(Arc::clone(&node).probe()).unwrap().version.unwrap().starts_with("3."));
     let first = counter(fenced(&node, "a", 1, 0, 1));
     counter(raise(&node, "a", 1, first + 1));
     assert!(release(&node, "a", 1).unwrap().was_held);
@@ -40,42 +38,6 @@ fn documented_permissions_suffice_and_missing_ones_are_named() {
     ensemble.member(0).restart().unwrap();
     eventually("it has logged in again", || fenced(&node, "b", 1, 0, 1).is_ok());
     assert!(!format!("{node:?}").contains(ensemble.password()));
-}
-
-#[test]
-fn with_tls_both_sides_must_trust_each_other() {
-    let files = Certificates::new();
-    let ensemble = EtcdEnsemble::options().tls(files.server(true)).start(1).unwrap();
-    let config = config(&ensemble);
-    let trusting = TlsFiles::platform().ca(files.path("ca.crt"));
-    let mutual = trusting.clone().cert(files.path("client.crt")).key(files.path("client.key"));
-
-    let node = start(config.clone().tls(mutual.clone()));
-    let identity = block_on(Arc::clone(&node).probe()).unwrap();
-    assert!(identity.version.unwrap().starts_with("3."));
-    lock_once(&node, "a", 1);
-    let findings = block_on(Arc::clone(&node).examine()).unwrap().findings;
-    assert!(findings.iter().any(|finding| finding.to_string() == "encrypted"), "{findings:?}");
-
-    let unknown = denied(config.clone().tls(trusting.clone()));
-    assert!(!matches!(unknown.kind, NodeErrorKind::Protocol), "{unknown}");
-    let distrusted = denied(config.clone().tls(TlsFiles::platform()));
-    assert_eq!(distrusted.kind, NodeErrorKind::Tls, "{distrusted}");
-    let plain = denied(EtcdConfig::new(ensemble.addresses()).unwrap());
-    assert!(plain.detail.contains("TLS"), "{plain}");
-
-    // Invalid files are reported before any connection.
-    let refused = |tls: TlsFiles| {
-        EtcdNode::start(config.clone().tls(tls), real_env().unwrap(), Protections::default()).unwrap_err()
-    };
-    let missing = refused(TlsFiles::platform().ca(files.path("none.crt")));
-    assert!(matches!(missing, StoreConfigError::TlsFile { .. }), "{missing}");
-    let swapped = refused(trusting.clone().cert(files.path("client.key")).key(files.path("client.crt")));
-    assert!(matches!(swapped, StoreConfigError::TlsFile { .. }), "{swapped}");
-    let mut half = mutual;
-    half.key = None;
-    let half = refused(half);
-    assert!(matches!(half, StoreConfigError::TlsIncomplete { .. }), "{half}");
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use redlock::env::Env as _;
 use redlock::node::{NodeErrorKind, Reply};
-use redlock::preflight::{Report, Severity};
+use redlock::preflight::Severity;
 use redlock::testing::servers::free_port;
-use redlock::{BuildError, Locks, LocksBuilder};
+use redlock::{BuildError, Locks};
 use redlock_testkit::asking::acquisition;
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::network::{Direction, Proxy};
@@ -12,7 +12,7 @@ use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{LONG, fake_server};
 
 use super::grpc_proxy::GrpcProxy;
-use super::relay::{Answer, Relay};
+use super::relay::Relay;
 use super::*;
 
 fn address(server: &EtcdEnsemble) -> String {
@@ -25,12 +25,6 @@ fn node_at(addresses: &[String]) -> Arc<EtcdNode> {
 
 fn build(addresses: &[String]) -> Result<Locks, BuildError> {
     block_on(patient().nodes([url(addresses)]).build())
-}
-
-/// The report of `redlock doctor`.
-fn diagnose(builder: &LocksBuilder) -> Report {
-    let nodes = block_on(builder.look()).unwrap();
-    block_on(builder.preflight(&nodes)).unwrap()
 }
 
 /// Puts another server at the address of a gateway.
@@ -204,12 +198,11 @@ fn reply_of_another_cluster_on_an_open_connection_does_not_count() {
     block_on(Arc::clone(&node).examine()).unwrap();
 
     // Only the first address can serve the next request.
-    let overloaded = Answer { to: "", error: "etcdserver: too many requests", carried_out: false };
-    relays[1..].iter().for_each(|relay| relay.answers(Some(overloaded)));
+    relays[1..].iter().for_each(|relay| relay.refuses("", "etcdserver: too many requests"));
     relays[0].divert("", address(&stray));
     acquire(&node, "held", 2, 60_000).unwrap_err();
 
-    relays.iter().for_each(|relay| relay.answers(None));
+    relays.iter().for_each(|relay| relay.be_honest());
     assert_finds_holder(&node);
     assert_is_left_out(&node, &relays[0].address);
 }
@@ -272,11 +265,7 @@ fn gateways_and_proxies_to_one_member_are_one_cluster() {
     let server = start_unsynced(1);
     let proxies = [(); 2].map(|()| GrpcProxy::to(&server));
     let denying = Relay::to(address(&server));
-    denying.answers(Some(Answer {
-        to: "MemberList",
-        error: "etcdserver: permission denied",
-        carried_out: false,
-    }));
+    denying.refuses("MemberList", "etcdserver: permission denied");
 
     for addresses in
         [proxies.each_ref().map(|proxy| proxy.address.clone()), [denying.address.clone(), address(&server)]]

@@ -95,7 +95,7 @@ fn right_clock_ignores_the_bound() {
 
 #[test]
 fn counters_rise_despite_clocks_and_restarts() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let off_by = |seconds| with_clock_off_by(&ensemble, seconds);
     let node = off_by(0);
     let counter_bound = || bound(&node);

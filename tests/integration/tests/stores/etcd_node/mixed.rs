@@ -11,7 +11,7 @@ use super::*;
 
 #[test]
 fn tokens_rise_with_redis_or_etcd_down() {
-    let (redis, ensemble) = (RedisFleet::start(2).unwrap(), EtcdEnsemble::start(1).unwrap());
+    let (redis, ensemble) = (RedisFleet::start(2).unwrap(), start_unsynced(1));
     let nodes: Vec<_> = redis.urls().into_iter().chain([ensemble.url()]).collect();
     // A Redis that was restarted would not vote for the longest TTL.
     let builder = patient().nodes(nodes).restart_guard(false);
@@ -69,7 +69,7 @@ struct LateRedis {
 impl LateRedis {
     fn that_stores(max_ttl: Duration) -> Self {
         let redis = RedisFleet::start(1).unwrap();
-        let ensembles = [EtcdEnsemble::start(1).unwrap(), EtcdEnsemble::start(1).unwrap()];
+        let ensembles = [start_unsynced(1), start_unsynced(1)];
         let nodes: Vec<_> = redis.urls().into_iter().chain(ensembles.iter().map(EtcdEnsemble::url)).collect();
         drop(block_on(patient().nodes(&nodes).max_ttl(max_ttl).init()).unwrap());
 

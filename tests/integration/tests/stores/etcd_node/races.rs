@@ -41,12 +41,7 @@ fn races_end_no_lock_and_lower_no_token() {
 /// of its transaction until the returned sender is dropped.
 fn hang_extension(node: &Arc<EtcdNode>, relay: &Relay) -> (NodeFuture<Reply>, mpsc::Sender<()>) {
     assert!(is_granted(&acquire(node, "a", 1, 600_000)));
-    let (arrived, arrival) = mpsc::channel();
-    let (resume, resumed) = mpsc::channel::<()>();
-    relay.before_next("Txn", move || {
-        arrived.send(()).unwrap();
-        resumed.recv().unwrap_err();
-    });
+    let (arrival, resume) = relay.hold_next("Txn");
 
     // With a description, the extension needs no read first.
     let mut request = extension("a", 1, 600_000);
@@ -89,12 +84,7 @@ fn query_follows_a_lock_that_moves_to_another_lease() {
     assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
     let first = lease_of(&server, "redlock:a");
 
-    let (arrived, arrival) = mpsc::channel();
-    let (resume, resumed) = mpsc::channel::<()>();
-    relay.before_next("LeaseTimeToLive", move || {
-        arrived.send(()).unwrap();
-        resumed.recv().unwrap_err();
-    });
+    let (arrival, resume) = relay.hold_next("LeaseTimeToLive");
     let mut query = asking_at(&[&relay.address]).inspect(name("a"));
     assert!((&mut query).now_or_never().is_none());
     arrival.recv_timeout(LIMIT).unwrap();
@@ -221,7 +211,7 @@ impl Fixture {
         let alias = Relay::to(relay.address.clone());
         let stop =
             relay.answers_once(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true });
-        relay.answers(Some(Answer { to: "Txn", error: "etcdserver: permission denied", carried_out: false }));
+        relay.refuses("Txn", "etcdserver: permission denied");
 
         let error = release(&asking_at(&[&relay.address, &alias.address]), "copied", 1).unwrap_err();
         assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::Unknown), "{error}");
@@ -233,10 +223,10 @@ impl Fixture {
         assert!(is_granted(&acquire(&self.relayed, "open", 1, 60_000)));
 
         let error = "etcdserver: too many requests";
-        self.relay.answers(Some(Answer { to: "LeaseRevoke", error, carried_out: false }));
+        self.relay.refuses("LeaseRevoke", error);
         assert!(!is_settled());
 
-        self.relay.answers(None);
+        self.relay.be_honest();
         assert!(is_settled());
     }
 }

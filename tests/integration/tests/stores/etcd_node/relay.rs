@@ -1,7 +1,10 @@
 //! A proxy for one member. It injects errors that a real member cannot produce on demand.
+//!
+//! It chooses calls by their gRPC method, so it ends HTTP/2 on both sides. For faults of a whole
+//! connection, use the proxy of the test kit.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
 use bytes::Bytes;
@@ -33,6 +36,7 @@ pub(crate) struct Relay {
 /// The suffix of a method, and the action before its next call.
 type Hook = (&'static str, Box<dyn FnOnce() + Send>);
 
+#[derive(Default)]
 struct Shared {
     hook: Mutex<Option<(Hook, ArmedFault)>>,
     member: String,
@@ -51,15 +55,8 @@ impl Relay {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         listener.set_nonblocking(true).unwrap();
-        let shared = Arc::new(Shared {
-            hook: Mutex::default(),
-            member,
-            answer: Mutex::default(),
-            next_answer: Mutex::default(),
-            diversion: Mutex::default(),
-            given: AtomicUsize::new(0),
-            calls: Mutex::default(),
-        });
+        let shared = Arc::new(Shared { member, ..Shared::default() });
+
         let serving = Arc::clone(&shared);
         thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
@@ -74,13 +71,20 @@ impl Relay {
         Self { address, shared, faults: ArmedFaults::default() }
     }
 
+    /// Gives this answer to every matching call.
     #[track_caller]
-    pub(crate) fn answers(&self, answer: Option<Answer>) {
-        let mut current = self.shared.answer.lock().unwrap();
-        *current = None;
-        if let Some(answer) = answer {
-            *current = Some((answer, self.faults.arm(format!("{answer:?}"))));
-        }
+    pub(crate) fn answers(&self, answer: Answer) {
+        *self.shared.answer.lock().unwrap() = Some((answer, self.faults.arm(format!("{answer:?}"))));
+    }
+
+    /// Fails the methods with this suffix, without forwarding them.
+    #[track_caller]
+    pub(crate) fn refuses(&self, to: &'static str, error: &'static str) {
+        self.answers(Answer { to, error, carried_out: false });
+    }
+
+    pub(crate) fn be_honest(&self) {
+        *self.shared.answer.lock().unwrap() = None;
     }
 
     /// Gives this answer to the next matching call only. It takes precedence over
@@ -104,6 +108,19 @@ impl Relay {
     pub(crate) fn before_next(&self, method: &'static str, action: impl FnOnce() + Send + 'static) {
         let fault = self.faults.arm(format!("an action before {method:?}"));
         *self.shared.hook.lock().unwrap() = Some(((method, Box::new(action)), fault));
+    }
+
+    /// Holds back the next call of a method. The receiver reports its arrival, and dropping the
+    /// sender lets it pass.
+    #[track_caller]
+    pub(crate) fn hold_next(&self, method: &'static str) -> (mpsc::Receiver<()>, mpsc::Sender<()>) {
+        let (arrived, arrival) = mpsc::channel();
+        let (resume, resumed) = mpsc::channel();
+        self.before_next(method, move || {
+            arrived.send(()).unwrap_or_default();
+            resumed.recv().unwrap_or_default();
+        });
+        (arrival, resume)
     }
 
     /// The number of calls of the methods with this suffix.

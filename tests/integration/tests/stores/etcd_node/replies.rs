@@ -8,11 +8,11 @@ use crate::etcd_node::relay::{Answer, Relay};
 
 #[test]
 fn unavailable_member_is_skipped() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let good = ensemble.member(0).address();
     for error in ["etcdserver: too many requests", "etcdserver: not capable"] {
         let relay = Relay::to(good.clone());
-        relay.answers(Some(Answer { to: "", error, carried_out: false }));
+        relay.refuses("", error);
         let node = asking_at(&[&relay.address, &good]);
         for number in 0..20 {
             lock_once(&node, "a", number);
@@ -27,7 +27,7 @@ fn unavailable_member_is_skipped() {
             assert!(failure.detail.contains(error.trim_start_matches("etcdserver: ")), "{failure}");
             assert_eq!(failure.effect, Effect::None);
         }
-        relay.answers(None);
+        relay.be_honest();
         lock_once(&alone, "a", 1);
     }
     assert_no_lease_is_left(&ensemble);
@@ -35,20 +35,20 @@ fn unavailable_member_is_skipped() {
 
 #[test]
 fn applied_extension_with_an_error_reply_keeps_the_lock() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let good = ensemble.member(0).address();
     let relay = Relay::to(good.clone());
     let node = asking_at(&[&relay.address]);
     for error in ["etcdserver: server stopped", "etcdserver: mvcc: database space exceeded", "raft: stopped"]
     {
         assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
-        relay.answers(Some(Answer { to: "Txn", error, carried_out: true }));
+        relay.answers(Answer { to: "Txn", error, carried_out: true });
         // An extension with a description needs no read first.
         let mut request = extension("a", 1, 60_000);
         request.description = Some(Description::new("web-3"));
         let failure = block_on(Arc::clone(&node).extend(request)).unwrap_err();
         assert_eq!(failure.effect, Effect::Unknown, "{failure}");
-        relay.answers(None);
+        relay.be_honest();
         // The holder relies on the earlier expiry. A wrongly revoked lease would show at once.
         for _ in 0..50 {
             assert!(look(&node, "a").held, "{error}");
@@ -87,11 +87,11 @@ fn failed_revoke_is_repeated_after_the_release() {
     let lease = lease_of(&ensemble, "redlock:a");
 
     let error = "etcdserver: too many requests";
-    relay.answers(Some(Answer { to: "LeaseRevoke", error, carried_out: false }));
+    relay.refuses("LeaseRevoke", error);
     assert!(release(&node, "a", 1).unwrap().was_held);
     eventually("the revokes fail for some seconds", || relay.given() >= 3);
 
-    relay.answers(None);
+    relay.be_honest();
     eventually("the lease is revoked", || !ensemble.leases().unwrap().contains(&lease));
 }
 
@@ -102,11 +102,7 @@ fn failed_revoke_is_not_repeated_while_the_lock_is_held() {
     let ensemble = start_unsynced(1);
     let relay = Relay::to(ensemble.member(0).address());
     let node = asking_at(&[&relay.address]);
-    relay.answers(Some(Answer {
-        to: "LeaseRevoke",
-        error: "etcdserver: too many requests",
-        carried_out: false,
-    }));
+    relay.refuses("LeaseRevoke", "etcdserver: too many requests");
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
 
     for count in 1..=EXTENSIONS {
@@ -189,7 +185,7 @@ fn permission_change_fails_no_request() {
 
 #[test]
 fn failed_read_of_the_remaining_time_shortens_no_lock() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let holder = start(config(&ensemble));
     assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
 
@@ -197,7 +193,7 @@ fn failed_read_of_the_remaining_time_shortens_no_lock() {
     let relay = Relay::to(ensemble.member(0).address());
     let other = asking_at(&[&relay.address]);
     let error = "etcdserver: too many requests";
-    relay.answers(Some(Answer { to: "LeaseTimeToLive", error, carried_out: false }));
+    relay.refuses("LeaseTimeToLive", error);
 
     let replies = [extend(&other, "a", 1, 60_000), acquire(&other, "a", 1, 60_000)];
     let remaining = look(&holder, "a").remaining.unwrap();
@@ -207,7 +203,7 @@ fn failed_read_of_the_remaining_time_shortens_no_lock() {
     }
 
     // The failure leaves no wrong end behind for the next extension.
-    relay.answers(None);
+    relay.be_honest();
     assert!(is_granted(&extend(&other, "a", 1, 60_000)));
     assert!(look(&holder, "a").remaining.unwrap() > millis(300_000));
 }

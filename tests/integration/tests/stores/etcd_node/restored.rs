@@ -43,8 +43,7 @@ fn slow_login_after_a_refused_token_causes_no_second_login() {
     let earlier_logins = relay.calls("Authenticate");
     let logins = || relay.calls("Authenticate") - earlier_logins;
 
-    let (_hold, held) = std::sync::mpsc::channel::<()>();
-    relay.before_next("Authenticate", move || held.recv().unwrap_or_default());
+    let _held = relay.hold_next("Authenticate");
     relay.divert("", second.addresses().remove(0));
     block_on(Arc::clone(&node).probe()).unwrap_err();
 

@@ -8,7 +8,7 @@ use redlock::Locks;
 use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::support::LIMIT;
 
-use super::relay::{Answer, Relay};
+use super::relay::Relay;
 use super::*;
 
 /// A client with the default timeouts.
@@ -104,11 +104,7 @@ fn running_client_returns_soon_after_a_long_outage() {
 fn slow_request_keeps_its_connection_although_pings_are_denied() {
     let ensemble = start_unsynced(1);
     let relay = Relay::to(ensemble.member(0).address());
-    relay.answers(Some(Answer {
-        to: "Health/Check",
-        error: "etcdserver: permission denied",
-        carried_out: false,
-    }));
+    relay.refuses("Health/Check", "etcdserver: permission denied");
     let locks = default_client(std::slice::from_ref(&relay.address));
     let node = &locks.nodes()[0];
     assert!(is_granted(&acquire(node, "a", 1, 15_000)));
@@ -131,8 +127,7 @@ fn idle_node_sends_one_request_in_five_seconds() {
     let node = asking_at(&addresses);
     block_on(Arc::clone(&node).examine()).unwrap();
 
-    let denied = Answer { to: "", error: "etcdserver: permission denied", carried_out: false };
-    relays.iter().for_each(|relay| relay.answers(Some(denied)));
+    relays.iter().for_each(|relay| relay.refuses("", "etcdserver: permission denied"));
     sleep(millis(11_000));
 
     for relay in &relays {

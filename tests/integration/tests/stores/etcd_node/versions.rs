@@ -2,14 +2,14 @@
 
 use redlock::preflight::Severity;
 
-use super::relay::{Answer, Relay};
+use super::relay::Relay;
 use super::*;
 
 #[test]
 fn a_denied_status_only_hides_version_and_size() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let relay = Relay::to(ensemble.addresses().remove(0));
-    relay.answers(Some(Answer { to: "Status", error: "etcdserver: permission denied", carried_out: false }));
+    relay.refuses("Status", "etcdserver: permission denied");
     let node = asking_at(&[&relay.address]);
 
     let identity = block_on(Arc::clone(&node).probe()).unwrap();
@@ -26,7 +26,7 @@ fn a_denied_status_only_hides_version_and_size() {
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn a_lease_keeps_a_bounded_number_of_counters() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let node = start(config(&ensemble));
     for number in 0..=256 {
         eventually("the lock is granted", || fenced(&node, &number.to_string(), 1, 0, 1).is_ok());

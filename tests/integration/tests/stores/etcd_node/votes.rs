@@ -8,7 +8,7 @@ use super::*;
 
 #[test]
 fn extension_moves_the_key_to_a_new_lease() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let [node, another] = [(); 2].map(|()| start(config(&ensemble)));
     assert!(is_granted(&acquire(&node, "a", 0xab, 60_000)));
     assert_eq!(ensemble.value("redlock:a").unwrap(), Some("ab".repeat(20)));

@@ -15,7 +15,7 @@ fn watch(node: &Arc<EtcdNode>, lock: &str) -> Watch {
 
 #[test]
 fn broken_watch_fails_and_the_next_one_works() {
-    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let node = start(config(&ensemble));
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
     let watched = watch(&node, "a");

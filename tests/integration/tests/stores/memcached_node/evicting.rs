@@ -2,16 +2,14 @@
 
 use std::path::Path;
 
-use futures::future::join_all;
 use redlock::config::Config;
-use redlock::env::Env;
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::{BuildError, LocksBuilder};
-use redlock_testkit::asking::{Vote, acquisition};
 use redlock_testkit::support::{patient, with_timeouts};
 
 use super::full::fill;
 use super::*;
+use crate::every_store::diagnose;
 
 fn small_server() -> MemcachedServer {
     MemcachedServer::options().args(["-m", "2"]).start().unwrap()
@@ -45,38 +43,6 @@ fn evicted_lock_gets_no_second_owner() {
 
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Unsupported, Effect::None), "{error}");
     refusal(extend(&node, "a", 1, 600_000), RefusalReason::Missing);
-}
-
-/// Starts this many acquires, each for its own name, before the node's thread can send any.
-fn acquire_together(node: &Arc<MemcachedNode>, env: &dyn Env, count: usize, owner: u8) -> Vec<Vote> {
-    let requests: Vec<_> = (0..count).map(|name| acquisition(name.to_string(), owner, 600_000)).collect();
-    let votes = join_all(requests.into_iter().map(|request| Arc::clone(node).acquire(request)));
-
-    let (sender, receiver) = std::sync::mpsc::channel();
-    env.spawn(Box::pin(async move { sender.send(votes.await).unwrap() }));
-    receiver.recv_timeout(LIMIT).unwrap()
-}
-
-#[test]
-fn batch_shares_one_reading_and_gets_no_evicted_lock() {
-    const ACQUIRES: usize = 20;
-    let server = small_server();
-    let env = real_env().unwrap();
-    let node = MemcachedNode::start(config(&server), env.clone(), Protections::default()).unwrap();
-    let node = probed(node).unwrap();
-
-    // A reading takes about 2,000 bytes, and the other replies about 100 for each acquire. The test
-    // reads the statistics too, and so may an idle connection.
-    let before = stat(&server, "bytes_written");
-    assert!(acquire_together(&node, &*env, ACQUIRES, 1).iter().all(is_granted));
-    let written = stat(&server, "bytes_written") - before;
-    assert!(written < 12_000, "{written} bytes");
-
-    overfill(&server);
-    assert!(!look(&node, "0").held);
-    for vote in acquire_together(&node, &*env, ACQUIRES, 2) {
-        assert!(!is_granted(&vote), "{vote:?}");
-    }
 }
 
 #[test]
@@ -172,8 +138,7 @@ fn one_evicting_shard_stops_a_start_and_is_named() {
     let config = MemcachedConfig::sharded(servers.each_ref().map(MemcachedServer::address)).unwrap();
     let builder = patient().restart_guard(false).memcached(config.connect_timeout(CONNECT_TIMEOUT));
 
-    let nodes = block_on(builder.look()).unwrap();
-    let report = block_on(builder.preflight(&nodes)).unwrap().to_string();
+    let report = diagnose(&builder).to_string();
     assert!(report.contains(&format!("only on {}: has evicted", servers[1].address())), "{report}");
     assert!(matches!(block_on(builder.build()), Err(BuildError::Preflight { .. })));
 }

@@ -79,7 +79,9 @@ fn non_memcached_server_is_reported() {
                 }
             }
         });
-        let error = probe(config).unwrap_err();
+        // A silent server costs the whole timeout.
+        let is_silent = answer.is_empty() && !closes;
+        let error = probe(if is_silent { config.connect_timeout(millis(100)) } else { config }).unwrap_err();
         assert_eq!(error.kind, kind, "{:?}: {error}", String::from_utf8_lossy(answer));
     }
 

@@ -15,15 +15,6 @@ fn revoke(node: &Arc<MemcachedNode>, lasts: u64, deadline: Instant) -> Vote {
 }
 
 #[test]
-fn late_revocation_writes_nothing() {
-    let deadline = Instant::now();
-    let (_server, node) = server();
-
-    refusal(revoke(&node, 60_000, deadline), RefusalReason::Stale);
-    assert!(!look(&node, "a").held);
-}
-
-#[test]
 fn revocation_that_has_written_is_not_refused() {
     static ENV: LazyLock<Arc<MovedEnv>> = LazyLock::new(MovedEnv::new);
     let passes_deadline: Rewrite = |line| {

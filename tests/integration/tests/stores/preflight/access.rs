@@ -56,7 +56,9 @@ fn preflight_and_locks_leave_nothing_in_the_acl_log(redis: RedisKind) {
     // With a remote address, preflight inspects the default user if it has the permission.
     let locks = block_on(builder([as_if_remote(&server.url())]).restart_guard(true).init()).unwrap();
     let guard = block_on(locks.lock("a").acquire()).unwrap();
-    let other = block_on(builder([server.url()]).restart_guard(true).build()).unwrap();
+
+    // A later client makes all its checks in one round trip.
+    let other = block_on(builder([as_if_remote(&server.url())]).restart_guard(true).build()).unwrap();
     let waiting = other.lock("a").wait_at_most(Duration::from_millis(300));
     assert!(block_on(waiting.acquire()).is_err());
     block_on(guard.release()).unwrap();

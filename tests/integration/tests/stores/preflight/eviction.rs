@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use futures::executor::block_on;
-use redlock::backend::redis::{RedisConfig, RedisNode};
+use redlock::backend::redis::RedisNode;
 use redlock::testing::real_env;
-use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
-use redlock::{Locks, LocksBuilder, Protections};
-use redlock_testkit::support::{
-    CONNECT_TIMEOUT, LIMIT, eventually, patient, redis_config, steady_cluster, steady_sentinels,
-};
+use redlock::testing::servers::RedisServer;
+use redlock::{Locks, Protections};
+use redlock_testkit::servers::Servers;
+use redlock_testkit::support::{LIMIT, eventually, patient, redis_config};
 
+use crate::every_store::Store;
 use crate::preflight::{builder, set};
 
 fn begin_to_evict(server: &RedisServer) {
@@ -24,8 +24,19 @@ fn try_lock(locks: &Locks) -> Result<(), String> {
     Ok(())
 }
 
-#[track_caller]
-fn assert_only_new_locks_stop(builder: LocksBuilder, master: &RedisServer) {
+on_stores! {
+    evicting_master_takes_no_new_locks: [redis, sentinel, cluster],
+}
+
+fn evicting_master_takes_no_new_locks(store: Store) {
+    let running = store.start();
+    let master = match &running.servers {
+        Servers::Redis(fleet) => fleet.server(0),
+        Servers::Sentinel(group) => group.server(0),
+        Servers::Cluster(cluster) => cluster.master(1),
+        _ => unreachable!("only Redis has this policy"),
+    };
+    let builder = store.add_node(patient(), &running.address).restart_guard(store.is_guarded);
     let locks = block_on(builder.ttl(Duration::from_secs(60)).init()).unwrap();
     let held = block_on(locks.lock("held").wait_at_most(LIMIT).acquire()).unwrap();
 
@@ -38,29 +49,6 @@ fn assert_only_new_locks_stop(builder: LocksBuilder, master: &RedisServer) {
     }
     block_on(held.extend()).unwrap();
     block_on(held.release()).unwrap();
-}
-
-#[test]
-fn evicting_master_takes_no_new_locks() {
-    let server = RedisServer::start().unwrap();
-    assert_only_new_locks_stop(patient().nodes([server.url()]), &server);
-}
-
-#[test]
-fn cluster_with_an_evicting_master_takes_no_new_locks() {
-    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
-    let config = RedisConfig::cluster(cluster.addresses()).unwrap().connect_timeout(CONNECT_TIMEOUT);
-    assert_only_new_locks_stop(patient().restart_guard(false).redis(config), cluster.master(1));
-}
-
-#[test]
-fn evicting_master_behind_sentinels_takes_no_new_locks() {
-    let group = steady_sentinels(RedisSentinels::start().unwrap());
-    let config = RedisConfig::sentinel("mymaster", group.sentinel_addresses()).unwrap();
-    assert_only_new_locks_stop(
-        patient().redis(config.connect_timeout(CONNECT_TIMEOUT)),
-        group.master().unwrap(),
-    );
 }
 
 #[test]

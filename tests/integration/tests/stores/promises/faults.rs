@@ -9,7 +9,7 @@ use redlock_testkit::servers::Servers;
 use redlock_testkit::support::eventually;
 
 use super::fixture::{Fixture, Tier, assert_not_before, finish, hold, next_token};
-use super::stores::Survival;
+use crate::every_store::stores::Survival;
 
 /// The longest pause between two attempts to connect.
 const RECONNECT_TIME: Duration = Duration::from_secs(2);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::executor::block_on;
 use redlock::blocking::{Lock, Locks};
 use redlock::{AcquireError, Instant, RunError};
+use redlock_testkit::exclusion::{self, Hold};
 use redlock_testkit::support::{LONG, eventually};
 
 use super::fixture::{Fixture, assert_not_before, finish, hold, next_token};
@@ -17,28 +18,23 @@ const WORK: Duration = Duration::from_millis(10);
 const PERIOD: Duration = Duration::from_secs(5);
 
 pub(super) fn holders_take_turns_with_rising_tokens(fixture: &Fixture, name: &str) {
-    let resource = Mutex::new(Vec::new());
+    let take_turn = |locks: &Locks| {
+        let guard = hold(locks, name);
+        let start = Instant::now().as_nanos();
+        thread::sleep(WORK);
+
+        let time = start..Instant::now().as_nanos();
+        Hold { name: name.to_owned(), time, token: Some(finish(guard).get()) }
+    };
     let take_turns = || {
         let locks = fixture.client();
-        for _ in 0..TURNS {
-            let guard = hold(&locks, name);
-            let mut tokens = resource.try_lock().expect("the lock has two holders");
-            tokens.push(guard.fencing_token().unwrap());
-            thread::sleep(WORK);
-            drop(tokens);
-            guard.finish();
-        }
+        [(); TURNS].map(|()| take_turn(&locks))
     };
 
-    thread::scope(|scope| {
-        for _ in 0..CLIENTS {
-            scope.spawn(take_turns);
-        }
+    let holds = thread::scope(|scope| {
+        [(); CLIENTS].map(|()| scope.spawn(take_turns)).map(|turns| turns.join().unwrap())
     });
-
-    let tokens = resource.into_inner().unwrap();
-    assert_eq!(tokens.len(), CLIENTS * TURNS);
-    assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
+    exclusion::check(holds.as_flattened()).unwrap();
 }
 
 pub(super) fn several_locks_do_not_deadlock(fixture: &Fixture, name: &str) {

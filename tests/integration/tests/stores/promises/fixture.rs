@@ -15,7 +15,7 @@ use redlock_testkit::servers::{Options, Servers};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, SHORT_TTL};
 use tempfile::TempDir;
 
-use super::stores::Store;
+use crate::every_store::Store;
 
 /// An upper bound allows this time for the waiter's next attempt, and for the scheduler.
 const REACTION_TIME: Duration = Duration::from_millis(750);
@@ -30,19 +30,19 @@ pub(super) enum Tier {
 }
 
 pub(super) struct Fixture {
-    pub(super) store: &'static Store,
+    pub(super) store: Store,
     pub(super) tier: Tier,
     pub(super) servers: Servers,
     folder: TempDir,
 }
 
 impl Fixture {
-    pub(super) fn start(store: &'static Store, tier: Tier) -> Self {
+    pub(super) fn start(store: Store, tier: Tier) -> Self {
         Self::with_settings(store, tier, "")
     }
 
     /// `settings` are further lines of the configuration.
-    pub(super) fn with_settings(store: &'static Store, tier: Tier, settings: &str) -> Self {
+    pub(super) fn with_settings(store: Store, tier: Tier, settings: &str) -> Self {
         let folder = TempDir::new().unwrap();
         let ensemble_size = if tier == Tier::First { 1 } else { 3 };
         let servers = Options { ensemble_size, ..Options::default() }.start(store.layout).unwrap();

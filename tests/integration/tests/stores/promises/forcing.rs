@@ -9,18 +9,18 @@ use redlock::{HoldReason, Holding, LostReason, RevokeError};
 use redlock_testkit::support::{SHORT_TTL, eventually};
 
 use super::fixture::{Fixture, Tier, assert_not_before};
-use super::stores::Store;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-pub(super) fn long_keys_are_freed_after_the_validity(store: &'static Store) {
-    let fixture =
-        &Fixture::with_settings(store, Tier::First, &format!("maxExpiration = \"{SHORT_TTL:?}\"\n"));
+pub(super) fn long_keys_are_freed_after_the_validity(usual: &Fixture, name: &str) {
+    let store = usual.store;
     if !store.features.revokes {
-        assert!(matches!(fixture.client().force_revoke("a"), Err(RevokeError::Unsupported { .. })));
+        assert!(matches!(usual.client().force_revoke(name), Err(RevokeError::Unsupported { .. })));
         return;
     }
 
+    let fixture =
+        &Fixture::with_settings(store, Tier::First, &format!("maxExpiration = \"{SHORT_TTL:?}\"\n"));
     thread::scope(|scope| {
         scope.spawn(|| abandon_step(fixture));
         scope.spawn(|| free(fixture, "writer", LockMode::Exclusive));

@@ -1,6 +1,5 @@
 //! The identity of a server, and the location of its keys.
 
-use redlock::StoreConfigError;
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -37,17 +36,4 @@ fn keys_use_the_configured_database_and_prefix() {
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
     assert!(say(&server, &["INFO", "keyspace"]).contains("db299:keys=1,"));
     assert_eq!(say(&server, &["DBSIZE"]), "0");
-}
-
-#[test]
-fn a_configuration_that_cannot_work_is_refused_before_anything_is_started() {
-    let start = |config| RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap_err();
-    assert!(matches!(start(RedisConfig::new("")), StoreConfigError::Setting { key: "nodes", .. }));
-    let long = "p".repeat(RedisConfig::MAX_PREFIX + 1);
-    assert!(matches!(
-        start(RedisConfig::new("h").prefix(long)),
-        StoreConfigError::Setting { key: "prefix", .. }
-    ));
-    let zero = RedisConfig::new("h").connect_timeout(millis(0));
-    assert!(matches!(start(zero), StoreConfigError::Setting { key: "connectTimeout", .. }));
 }

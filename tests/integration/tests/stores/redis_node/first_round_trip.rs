@@ -15,7 +15,6 @@ use super::*;
 
 on_every_redis!(
     later_client_has_the_findings_of_the_first,
-    restricted_user_leaves_nothing_in_the_acl_log,
     refused_login_is_named,
     server_without_scripts_grants_a_single_attempt,
     scripts_of_an_earlier_marker_do_not_fail_a_single_attempt,
@@ -78,15 +77,6 @@ fn later_client_has_the_findings_of_the_first(redis: RedisKind) {
     for word in ["keeps nothing on disk", "allkeys-lru", "password", "min-replicas-to-write"] {
         assert!(seen.contains(word), "no finding has {word}: {seen}");
     }
-}
-
-fn restricted_user_leaves_nothing_in_the_acl_log(redis: RedisKind) {
-    let (server, _) = initialised(redis);
-    let remote = server.url().replace("127.0.0.1", "0.0.0.0");
-    assert!(grants(&block_on(client(remote).build()).unwrap()));
-
-    let log = server.command(&["ACL", "LOG"]).unwrap();
-    assert!(matches!(&log, Reply::Array(entries) if entries.is_empty()), "{log:?}");
 }
 
 #[test]

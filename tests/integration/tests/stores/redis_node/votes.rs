@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use redlock::node::{Effect, Inspection, NodeErrorKind, OwnerId, Raise, RefusalReason, Released, Reply};
-use redlock_testkit::asking::{extension, from_now, release_behind};
-use redlock_testkit::support::eventually;
+use redlock_testkit::asking::extension;
 
 use super::*;
 
@@ -55,18 +54,6 @@ fn key_of_another_type_fails_and_is_left_alone() {
     }
     assert_eq!(say(&server, &["HGET", "redlock:a", "holder"]), "1");
     assert!(is_granted(&acquire(&node, "b", 1, 1_000)), "the connection is as good as before");
-}
-
-#[test]
-fn release_settles_only_requests_that_cannot_run() {
-    let (_server, node) = server();
-    // The node must have sent a deadline before.
-    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
-    let is_settled = |deadline| release_behind(&node, "a", 1, Some(deadline)).unwrap().settled;
-    assert!(!is_settled(from_now(60_000)));
-    let soon = from_now(50);
-    eventually("the deadline has passed on the server", || is_settled(soon));
-    assert!(!is_settled(from_now(60_000)));
 }
 
 #[test]

@@ -4,9 +4,7 @@ use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 fn doctor(config: &RedisConfig) -> String {
-    let builder = patient().restart_guard(false).redis(config.clone());
-    let nodes = block_on(builder.look()).unwrap();
-    block_on(builder.preflight(&nodes)).unwrap().to_string()
+    diagnose(&patient().restart_guard(false).redis(config.clone())).to_string()
 }
 
 fn assert_is_unavailable_without_replicas(config: &RedisConfig, master: &RedisServer, needed: &str) {
@@ -96,9 +94,7 @@ fn advised_reset_removes_a_replica_and_keeps_a_held_lock() {
 
     let report = doctor(&config);
     let command = report.split('`').find(|code| code.starts_with("SENTINEL RESET")).unwrap();
-    for index in 0..3 {
-        group.sentinel(index).command(&command.split(' ').collect::<Vec<_>>()).unwrap();
-    }
+    tell_sentinels(&group, command);
 
     let report = doctor(&config);
     assert!(!report.contains("cannot query"), "{report}");

@@ -6,11 +6,6 @@ use redlock_testkit::support::balancer;
 use super::switchover::slow_sentinels;
 use super::*;
 
-fn run_id(server: &RedisServer) -> String {
-    let info = server.command(&["INFO", "server"]).unwrap();
-    info.text().unwrap().lines().find_map(|line| line.strip_prefix("run_id:")).unwrap().to_owned()
-}
-
 fn node_id(member: &RedisServer) -> String {
     member.command(&["CLUSTER", "MYID"]).unwrap().text().unwrap().to_owned()
 }
@@ -33,9 +28,7 @@ fn identified_group() -> (RedisSentinels, String) {
 
 /// Stops the sentinels from reading their master's id again.
 fn freeze_ids(group: &RedisSentinels) {
-    for sentinel in sentinels(group) {
-        sentinel.command(&["SENTINEL", "SET", "mymaster", "rename-command", "INFO", "ECHO"]).unwrap();
-    }
+    tell_sentinels(group, "SENTINEL SET mymaster rename-command INFO ECHO");
 }
 
 /// Lets new connections to the master's address reach `stranger`. The sentinels stay connected to
@@ -57,6 +50,7 @@ fn assert_names(error: &NodeError, words: [&str; 3]) {
 #[test]
 fn stranger_at_the_sentinels_address_is_refused() {
     let (group, master_id) = identified_group();
+    poll_often(&group);
     let stranger = RedisServer::start().unwrap();
     let stranger_id = run_id(&stranger);
     take_address(group.server(0), &stranger);
@@ -76,25 +70,19 @@ fn stranger_at_the_sentinels_address_is_refused() {
     assert_eq!(first_refusal.detail, refusal().unwrap().detail);
 
     // The refusal outlasts the evidence.
-    for sentinel in sentinels(&group) {
-        sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
-    }
+    tell_sentinels(&group, "ACL SETUSER default -sentinel|master");
     eventually("the advice names the permission", || refusal().unwrap().detail.contains("+sentinel|master"));
     assert!(!is_granted(&acquire(&running, "job", 1)));
 
     // After a reset, the sentinels connect to this server too. The permission is not enough while
     // they cannot read its id.
     freeze_ids(&group);
-    for sentinel in sentinels(&group) {
-        sentinel.command(&["SENTINEL", "RESET", "mymaster"]).unwrap();
-        sentinel.command(&["ACL", "SETUSER", "default", "+sentinel|master"]).unwrap();
-    }
+    tell_sentinels(&group, "SENTINEL RESET mymaster");
+    tell_sentinels(&group, "ACL SETUSER default +sentinel|master");
     let advice = refusal().unwrap().detail;
     assert!(advice.contains("can read the master's INFO"), "{advice}");
 
-    for sentinel in sentinels(&group) {
-        sentinel.command(&["SENTINEL", "SET", "mymaster", "rename-command", "INFO", "INFO"]).unwrap();
-    }
+    tell_sentinels(&group, "SENTINEL SET mymaster rename-command INFO INFO");
     eventually("the confirmation lifts the refusal", || refusal().is_none());
 }
 
@@ -129,9 +117,7 @@ fn master_is_used_before_the_sentinels_have_seen_it() {
 #[test]
 fn master_is_used_if_the_sentinels_do_not_describe_it() {
     let (group, _) = identified_group();
-    for sentinel in sentinels(&group) {
-        sentinel.command(&["ACL", "SETUSER", "default", "-sentinel|master"]).unwrap();
-    }
+    tell_sentinels(&group, "ACL SETUSER default -sentinel|master");
 
     assert!(is_granted(&acquire(&connected(by_sentinels(&group)), "job", 1)));
 }
@@ -232,8 +218,7 @@ fn fragmented_slot_map_is_not_read_from_each_master() {
     for name in &names {
         assert!(is_granted(&acquire(&node, name, 1)), "{name}");
     }
-    let commands = other.command(&["INFO", "commandstats"]).unwrap();
-    assert!(!commands.text().unwrap().contains("cmdstat_cluster"), "{commands:?}");
+    assert!(!info(other, "commandstats").contains("cmdstat_cluster"));
 
     // A server outside any Cluster is refused even so.
     let standalone = RedisServer::start().unwrap();

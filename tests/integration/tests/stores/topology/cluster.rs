@@ -9,9 +9,16 @@ use super::*;
 on_every_redis!(concurrent_requests_are_granted);
 
 #[test]
-fn names_route_by_slot_and_probes_list_all_masters() {
+fn client_reaches_each_master() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    let config = of_cluster(&cluster);
+
+    names_route_by_slot_and_probes_list_all_masters(&cluster);
+    a_user_with_the_documented_rights_can_lock(&cluster);
+    each_master_has_one_connection_until_the_drop(&cluster);
+}
+
+fn names_route_by_slot_and_probes_list_all_masters(cluster: &RedisCluster) {
+    let config = of_cluster(cluster);
     assert_eq!(connected(config).address(), format!("cluster:{}", cluster.addresses().join(",")));
 
     // Seeds may be down as long as one answers.
@@ -19,19 +26,19 @@ fn names_route_by_slot_and_probes_list_all_masters() {
     let node = connected(RedisConfig::cluster(seeds).unwrap());
 
     let mut expected = vec![Vec::new(); 3];
-    for (home, name) in names(&cluster).iter().enumerate() {
+    for (home, name) in names(cluster).iter().enumerate() {
         assert!(is_granted(&acquire(&node, name, 1)));
         expected[home] = vec![format!("redlock:{name}")];
         assert_eq!(cluster.lock_keys().unwrap(), expected);
     }
 
+    names(cluster).iter().for_each(|name| assert!(release(&node, name, 1).unwrap().was_held));
+
     let instance = block_on(Arc::clone(&node).probe()).unwrap().instance.unwrap();
     for master in cluster.masters() {
-        let info = master.command(&["INFO", "server"]).unwrap();
-        let run_id = info.text().unwrap().lines().find_map(|line| line.strip_prefix("run_id:")).unwrap();
-        assert!(instance.contains(run_id.trim()), "{instance}");
+        assert!(instance.contains(&run_id(master)), "{instance}");
     }
-    assert_eq!(probe(of_cluster(&cluster)).unwrap().instance, Some(instance));
+    assert_eq!(probe(of_cluster(cluster)).unwrap().instance, Some(instance));
 }
 
 /// The names are in different slots, so no server can run them in one call.
@@ -80,6 +87,11 @@ fn when_a_master_dies_its_replica_is_found() {
     assert!(expected.contains(&error.kind), "{error}");
     assert!(error.to_string().contains(&format!("master {}", cluster.master(0).address())), "{error}");
 
+    eventually("a probe names the master too", || {
+        let name = format!("master {}", cluster.master(0).address());
+        block_on(Arc::clone(&node).probe()).is_err_and(|error| error.to_string().contains(&name))
+    });
+
     promote_replica(&cluster);
     acquire_eventually(&node, lock, 1);
     let replica = cluster.replica().unwrap();
@@ -92,12 +104,10 @@ fn when_a_master_dies_its_replica_is_found() {
     assert!(replica.lock_keys().unwrap().is_empty());
 }
 
-#[test]
-fn each_master_has_one_connection_until_the_drop() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
+fn each_master_has_one_connection_until_the_drop(cluster: &RedisCluster) {
     cluster.masters().for_each(add_locker);
-    let node = connected(of_cluster(&cluster).username("locker").password("pw"));
-    for lock in names(&cluster) {
+    let node = connected(of_cluster(cluster).username("locker").password("pw"));
+    for lock in names(cluster) {
         assert!(is_granted(&acquire(&node, &lock, 1)));
     }
     eventually("one connection each is left", || cluster.masters().all(|master| connections(master) == 1));
@@ -105,9 +115,7 @@ fn each_master_has_one_connection_until_the_drop() {
     eventually("none is left", || cluster.masters().all(|master| connections(master) == 0));
 }
 
-#[test]
-fn a_user_with_the_documented_rights_can_lock() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
+fn a_user_with_the_documented_rights_can_lock(cluster: &RedisCluster) {
     let rights = "+info +script|load +evalsha +time +set +get +del +pttl +pexpire";
     let user = |master: &RedisServer, cluster: &str| {
         let mut command = vec!["ACL", "SETUSER", "locker", "on", ">pw", "~redlock:*", "~#redlock:*", "-@all"];
@@ -115,13 +123,13 @@ fn a_user_with_the_documented_rights_can_lock() {
         master.command(&command).unwrap();
     };
     cluster.masters().for_each(|master| user(master, "-cluster"));
-    let config = of_cluster(&cluster).username("locker").password("pw");
+    let config = of_cluster(cluster).username("locker").password("pw");
     let error = probe(config.clone()).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Denied, "{error}");
     assert!(error.to_string().contains("cluster"), "{error}");
     cluster.masters().for_each(|master| user(master, "+cluster|slots"));
     let locks = locks(config);
-    for lock in names(&cluster) {
+    for lock in names(cluster) {
         block_on(block_on(locks.lock(&lock).acquire()).unwrap().release()).unwrap();
     }
 }

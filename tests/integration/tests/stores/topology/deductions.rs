@@ -7,7 +7,7 @@ use futures::future::join3;
 use redlock::Instant;
 use redlock_testkit::network::{Network, SentinelGroup};
 
-use super::succession::{kill_replicas, queries};
+use super::succession::{guarded, kill_replicas, queries};
 use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
@@ -25,19 +25,22 @@ fn isolate(group: &RedisSentinels, quarantine: Duration) -> Instant {
 }
 
 #[test]
-fn lock_with_the_longest_ttl_asks_no_sentinel() {
+fn lock_asks_no_sentinel_unless_it_needs_all_of_the_longest_ttl() {
     const LOCKS: u64 = 200;
     let group = slow_sentinels();
-    let locks = with_longest_ttl(by_sentinels(&group));
-    let before = queries(group.sentinel(0));
 
-    for number in 0..LOCKS {
-        drop(block_on(locks.lock(number.to_string()).acquire()).unwrap());
+    for (connect, ttl) in [(with_longest_ttl as fn(_) -> _, LONG), (guarded, LONG / 2)] {
+        let locks = connect(by_sentinels(&group));
+        let before = queries(group.sentinel(0));
+
+        for number in 0..LOCKS {
+            drop(block_on(locks.lock(format!("{number}-{ttl:?}")).ttl(ttl).acquire()).unwrap());
+        }
+
+        // Only the regular polls remain, a few seconds apart.
+        let asked = queries(group.sentinel(0)) - before;
+        assert!(asked < LOCKS / 10, "{asked} queries with a TTL of {ttl:?}");
     }
-
-    // Only the regular polls remain, a few seconds apart.
-    let asked = queries(group.sentinel(0)) - before;
-    assert!(asked < LOCKS / 10, "{asked} queries");
 }
 
 #[test]

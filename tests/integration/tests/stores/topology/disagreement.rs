@@ -68,8 +68,7 @@ fn tie_during_a_failover_goes_to_the_new_master() {
     let new = group.server(1);
     let informed = group.sentinel(0);
     eventually("the replica has its master's history", || {
-        let info = new.command(&["INFO", "replication"]).unwrap();
-        info.text().unwrap().contains("master_link_status:up")
+        info(new, "replication").contains("master_link_status:up")
     });
 
     // After its next INFO, this sentinel would list the old master as a replica. Grants can then

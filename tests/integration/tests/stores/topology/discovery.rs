@@ -20,9 +20,8 @@ fn set_permissions(group: &RedisSentinels, rules: &[&str]) {
     }
 }
 
-fn diagnose(config: RedisConfig) -> String {
-    let doctor = patient().redis(config).ttl(LONG).max_ttl(LONG);
-    block_on(doctor.preflight(&block_on(doctor.look()).unwrap())).unwrap().to_string()
+fn doctor(config: RedisConfig) -> String {
+    diagnose(&patient().redis(config).ttl(LONG).max_ttl(LONG)).to_string()
 }
 
 #[track_caller]
@@ -117,10 +116,7 @@ fn unlisted_sentinels_lead_to_the_successor() {
         let new = group.server(1);
 
         // The listed sentinel misses the failover, because no other one can publish it.
-        for index in 0..3 {
-            let command = ["SENTINEL", "SET", "mymaster", "rename-command", "PUBLISH", "ECHO"];
-            group.sentinel(index).command(&command).unwrap();
-        }
+        tell_sentinels(&group, "SENTINEL SET mymaster rename-command PUBLISH ECHO");
         let id = group.sentinel(0).command(&["SENTINEL", "MYID"]).unwrap();
         if is_listed_one_dead {
             group.sentinel(0).kill();
@@ -152,9 +148,8 @@ fn complete_list_needs_no_announced_address_and_no_further_permission() {
 
     kill_replicas(&group, 1);
     assert_grants_and_renews(&guarded(config.clone()));
-    assert!(!diagnose(config).contains("sentinels apart"));
-    let denials = group.sentinel(0).command(&["INFO", "stats"]).unwrap();
-    assert!(denials.text().unwrap().contains("total_error_replies:0\r"), "{denials:?}");
+    assert!(!doctor(config).contains("sentinels apart"));
+    assert!(info(group.sentinel(0), "stats").contains("total_error_replies:0\r"));
 }
 
 #[test]
@@ -166,12 +161,12 @@ fn short_list_without_the_permissions_is_refused_until_the_advice_is_followed() 
 
     let locks = block_on(patient().redis(by_first(&group)).ttl(LONG).max_ttl(LONG).build()).unwrap();
     let error = refusal(&locks);
-    assert!(diagnose(by_first(&group)).contains("only 1 of the 3 sentinels apart"));
+    assert!(doctor(by_first(&group)).contains("only 1 of the 3 sentinels apart"));
 
     let advised: Vec<_> = error.split(' ').filter(|word| word.starts_with('+')).collect();
     set_permissions(&group, &advised);
     assert_grants_and_renews(&locks);
-    assert!(!diagnose(by_first(&group)).contains("sentinels apart"));
+    assert!(!doctor(by_first(&group)).contains("sentinels apart"));
 }
 
 #[test]
@@ -186,7 +181,7 @@ fn sentinels_that_are_gone_count_until_a_reset() {
     kill_replicas(&group, 1);
     let locks = guarded(by_sentinels(&group));
     assert_grants_and_renews(&locks);
-    assert!(diagnose(by_sentinels(&group)).contains("only 3 of the 5 sentinels apart"));
+    assert!(doctor(by_sentinels(&group)).contains("only 3 of the 5 sentinels apart"));
 
     ['c', 'd'].into_iter().for_each(add_gone);
     eventually("the client has heard of seven", || block_on(locks.lock("job").try_acquire()).is_err());

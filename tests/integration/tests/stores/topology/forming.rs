@@ -53,14 +53,9 @@ fn masters_that_have_not_met_are_awaited_for_a_time() {
 #[test]
 fn sentinels_without_any_master_are_awaited_for_a_time() {
     let group = steady_sentinels(RedisSentinels::start().unwrap());
-    let tell_all = |command: &[&str]| {
-        for index in 0..3 {
-            group.sentinel(index).command(command).unwrap();
-        }
-    };
-    tell_all(&["SENTINEL", "REMOVE", "mymaster"]);
+    tell_sentinels(&group, "SENTINEL REMOVE mymaster");
 
     assert_outlasts(by_sentinels(&group), "no sentinel knows", || {
-        tell_all(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &group.server(0).port().to_string(), "2"]);
+        tell_sentinels(&group, &format!("SENTINEL MONITOR mymaster 127.0.0.1 {} 2", group.server(0).port()));
     });
 }

@@ -18,9 +18,7 @@ fn client(config: RedisConfig) -> LocksBuilder {
 }
 
 fn lag_finding(client: &LocksBuilder) -> Option<Finding> {
-    let nodes = block_on(client.look()).unwrap();
-    let report = block_on(client.preflight(&nodes)).unwrap();
-    report.findings().iter().find(|finding| finding.to_string().contains(LAG)).cloned()
+    diagnose(client).findings().iter().find(|finding| finding.to_string().contains(LAG)).cloned()
 }
 
 /// The settings and commands that the warning advises.
@@ -81,9 +79,16 @@ fn master_without_replicas_grants_nothing(redis: RedisKind) {
 }
 
 #[test]
-fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
+fn doctor_judges_the_lag() {
     let group = slow_sentinels();
 
+    advice_for_a_master_without_a_write_limit_keeps_the_rule(&group);
+    lag_is_unknown_until_a_sentinel_lists_a_replica(&group);
+    unreadable_lag_is_a_warning_only_if_the_default_is_too_long(&group);
+    doctor_warns_of_a_long_lag_until_either_remedy_is_applied(&group);
+}
+
+fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied(group: &RedisSentinels) {
     // This sentinel does not reveal how many others there are.
     group
         .sentinel(0)
@@ -94,7 +99,7 @@ fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
         let first = RedisConfig::sentinel("mymaster", &group.sentinel_addresses()[..1]).unwrap();
         let client =
             client(first.sentinel_username("blind").sentinel_password("pw")).restart_guard(has_guard);
-        configure(&group, 30, limit - 1);
+        configure(group, 30, limit - 1);
         let remedies = advised_steps(&client);
         assert_eq!(
             remedies,
@@ -102,16 +107,16 @@ fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
         );
 
         for remedy in remedies {
-            configure(&group, 30, limit - 1);
-            apply(&group, &remedy);
+            configure(group, 30, limit - 1);
+            apply(group, &remedy);
             assert!(lag_finding(&client).is_none(), "{remedy}");
         }
     }
 
     // The sentinel with the lowest value decides. No lag fits this one.
-    configure(&group, 30, 133_000);
+    configure(group, 30, 133_000);
     group.sentinel(2).command(&["SENTINEL", "SET", "mymaster", "down-after-milliseconds", "60000"]).unwrap();
-    let client = client(by_sentinels(&group));
+    let client = client(by_sentinels(group));
     assert_eq!(advised_steps(&client), ["SENTINEL SET mymaster down-after-milliseconds 133000"]);
 
     // With the restart guard and several sentinels, a client does not depend on the lag.
@@ -122,50 +127,43 @@ fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
     assert!(!report.contains(LAG), "{report}");
 }
 
-#[test]
-fn advice_for_a_master_without_a_write_limit_keeps_the_rule() {
-    let group = slow_sentinels();
-    let client = client(by_sentinels(&group));
+fn advice_for_a_master_without_a_write_limit_keeps_the_rule(group: &RedisSentinels) {
+    let client = client(by_sentinels(group));
 
     for down_after_millis in [108_000, 60_000] {
         // A lag of 0 turns the limit off.
-        configure(&group, 0, down_after_millis);
+        configure(group, 0, down_after_millis);
         for step in advised_steps(&client) {
-            apply(&group, &step);
+            apply(group, &step);
         }
         assert!(lag_finding(&client).is_none(), "{down_after_millis}");
     }
 }
 
-#[test]
-fn unreadable_lag_is_a_warning_only_if_the_default_is_too_long() {
-    let group = slow_sentinels();
+fn unreadable_lag_is_a_warning_only_if_the_default_is_too_long(group: &RedisSentinels) {
     group.servers().for_each(add_locker);
     let master = group.server(0);
     master.command(&["ACL", "SETUSER", "locker", "-config"]).unwrap();
-    let client = client(by_sentinels(&group).login("locker", "pw"));
+    let client = client(by_sentinels(group).login("locker", "pw"));
 
     for (down_after_millis, severity) in [(113_000, Severity::Unknown), (112_999, Severity::Warning)] {
-        configure(&group, 9, down_after_millis);
+        configure(group, 9, down_after_millis);
         assert_eq!(lag_finding(&client).unwrap().severity(), severity);
     }
-    let refusals = master.command(&["INFO", "errorstats"]).unwrap();
-    assert!(!refusals.text().unwrap().contains("NOPERM"), "{refusals:?}");
+    assert!(!info(master, "errorstats").contains("NOPERM"));
 
     master.command(&["ACL", "SETUSER", "locker", "+config|get"]).unwrap();
     assert!(lag_finding(&client).is_none());
 }
 
-#[test]
-fn lag_is_unknown_until_a_sentinel_lists_a_replica() {
-    let group = slow_sentinels();
-    let client = client(by_sentinels(&group));
-    configure(&group, 9, 113_000);
+fn lag_is_unknown_until_a_sentinel_lists_a_replica(group: &RedisSentinels) {
+    let client = client(by_sentinels(group));
+    configure(group, 9, 113_000);
 
-    apply(&group, "ACL SETUSER default -sentinel|replicas");
+    apply(group, "ACL SETUSER default -sentinel|replicas");
     let finding = lag_finding(&client).unwrap();
     assert_eq!(finding.severity(), Severity::Unknown, "{finding}");
 
-    apply(&group, "ACL SETUSER default +sentinel|replicas");
+    apply(group, "ACL SETUSER default +sentinel|replicas");
     assert!(lag_finding(&client).is_none());
 }

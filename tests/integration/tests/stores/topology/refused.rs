@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use redlock::BuildError;
-use redlock::StoreConfigError;
 use redlock::config::Config;
 use redlock::testing::servers::RedisFleet;
 
@@ -38,17 +37,24 @@ fn a_table_with_a_master_name_locks_behind_sentinels() {
     );
     let locks = configured(&text).unwrap();
     let guard = block_on(locks.lock("a").acquire()).unwrap();
-    let info = sentinels.server(0).command(&["INFO", "keyspace"]).unwrap();
-    assert!(info.text().unwrap().contains("db3:keys="), "{info:?}");
+    assert!(info(sentinels.server(0), "keyspace").contains("db3:keys="));
     block_on(guard.release()).unwrap();
 }
 
 #[test]
-fn single_cluster_member_is_refused_with_advice() {
+fn cluster_votes_only_as_a_whole() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
+
+    one_cluster_has_one_vote_whichever_of_its_members_are_named(&cluster);
+    single_cluster_member_is_refused_with_advice(&cluster);
+    a_cluster_that_is_down_grants_nothing_until_it_is_up(&cluster);
+}
+
+fn single_cluster_member_is_refused_with_advice(cluster: &RedisCluster) {
     let node = connected(RedisConfig::from_url(&cluster.master(0).url()).unwrap());
-    let names = names(&cluster);
-    assert!(acquire(&node, &names[0], 1).is_ok());
+    let names = names(cluster);
+    assert!(is_granted(&acquire(&node, &names[0], 1)));
+    release(&node, &names[0], 1).unwrap();
     let error = acquire(&node, &names[1], 1).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Moved, Effect::None), "{error}");
     assert!(error.to_string().contains("MOVED"), "{error}");
@@ -73,11 +79,9 @@ fn cluster_without_slots_is_not_ready() {
     assert!(error.kind.is_transient(), "{error}");
 }
 
-#[test]
-fn a_cluster_that_is_down_grants_nothing_until_it_is_up() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    let node = connected(of_cluster(&cluster));
-    let lock = &names(&cluster)[0];
+fn a_cluster_that_is_down_grants_nothing_until_it_is_up(cluster: &RedisCluster) {
+    let node = connected(of_cluster(cluster));
+    let lock = &names(cluster)[0];
     let slot = cluster.slot(&format!("redlock:{lock}")).unwrap().to_string();
     cluster.masters().for_each(|master| drop(master.command(&["CLUSTER", "DELSLOTS", &slot]).unwrap()));
     eventually("it is said without an effect", || {
@@ -89,9 +93,7 @@ fn a_cluster_that_is_down_grants_nothing_until_it_is_up() {
     assert_eq!(cluster.master(2).lock_keys().unwrap(), [format!("redlock:{lock}")]);
 }
 
-#[test]
-fn one_cluster_has_one_vote_whichever_of_its_members_are_named() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
+fn one_cluster_has_one_vote_whichever_of_its_members_are_named(cluster: &RedisCluster) {
     let one = RedisConfig::cluster([cluster.master(0).address()]).unwrap();
     for other in
         [RedisConfig::cluster([cluster.master(1).address()]).unwrap(), redis_config(&cluster.master(1).url())]
@@ -100,14 +102,4 @@ fn one_cluster_has_one_vote_whichever_of_its_members_are_named() {
         let error = block_on(builder.build()).unwrap_err();
         assert!(matches!(error, BuildError::SameServer { .. }), "{error}");
     }
-}
-
-#[test]
-fn mismatched_topology_is_refused() {
-    let cluster = RedisConfig::cluster(["a:1", "b:1"]).unwrap();
-    let error = RedisNode::start(cluster, real_env().unwrap(), Protections::default()).unwrap_err();
-    assert!(matches!(error, StoreConfigError::Setting { key: "cluster", .. }), "{error}");
-    let one = RedisConfig::new("a");
-    let error = RedisClusterNode::start(one, real_env().unwrap(), Protections::default()).unwrap_err();
-    assert!(matches!(error, StoreConfigError::Setting { key: "cluster", .. }), "{error}");
 }

@@ -87,8 +87,8 @@ fn holder_beside_a_hung_replica(group: &RedisSentinels) -> Arc<dyn Node> {
     let node = holder(by_sentinels(group));
     group.server(1).pause().unwrap();
     eventually("the replica lags by more than 10 s", || {
-        let info = group.server(0).command(&["INFO", "replication"]).unwrap();
-        let mut lags = info.text().unwrap().lines().filter_map(|line| line.split_once(",lag="));
+        let info = info(group.server(0), "replication");
+        let mut lags = info.lines().filter_map(|line| line.split_once(",lag="));
         lags.any(|(_, lag)| lag.split(',').next().unwrap().parse::<u32>().unwrap() > 10)
     });
 

@@ -87,9 +87,7 @@ fn demoted_master_refuses_and_its_successor_is_found() {
         error.kind == NodeErrorKind::Unreachable && error.to_string().contains(&old.address())
     });
 
-    for index in 0..3 {
-        rename(&sentinels, index, new);
-    }
+    (0..3).for_each(|index| rename(&sentinels, index, new));
     acquire_eventually(&node, "c", 1);
     assert!(new.lock_keys().unwrap().contains(&"redlock:c".to_owned()));
 }
@@ -99,9 +97,7 @@ fn idle_connection_closes_when_the_master_changes() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     let other = RedisServer::start().unwrap();
-    for index in 0..3 {
-        rename(&sentinels, index, &other);
-    }
+    (0..3).for_each(|index| rename(&sentinels, index, &other));
     // The former master still replies, so only the sentinels reveal the change.
     eventually("its successor is used", || {
         let _ = acquire(&node, "a", 1);

@@ -32,8 +32,15 @@ fn unreachable_sentinels_are_listed_and_retried() {
 }
 
 #[test]
-fn a_master_that_no_sentinel_knows_is_a_wrong_setting() {
+fn wrong_master_or_sentinel_is_refused() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
+
+    a_master_that_no_sentinel_knows_is_a_wrong_setting(&sentinels);
+    a_server_that_is_no_sentinel_is_named(&sentinels);
+    a_replica_that_is_named_as_the_master_is_not_used(&sentinels);
+}
+
+fn a_master_that_no_sentinel_knows_is_a_wrong_setting(sentinels: &RedisSentinels) {
     let config = RedisConfig::sentinel("other", sentinels.sentinel_addresses()).unwrap();
     let error = block_on(patient().redis(config).build()).unwrap_err();
     assert!(matches!(error, BuildError::Misconfigured { .. }), "{error}");
@@ -42,9 +49,7 @@ fn a_master_that_no_sentinel_knows_is_a_wrong_setting() {
     assert!(text.contains("`sentinel monitor`"), "{text}");
 }
 
-#[test]
-fn a_server_that_is_no_sentinel_is_named() {
-    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
+fn a_server_that_is_no_sentinel_is_named(sentinels: &RedisSentinels) {
     let server = sentinels.server(0).address();
     let error = probe(RedisConfig::sentinel("mymaster", [&server]).unwrap()).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "{error}");
@@ -53,11 +58,9 @@ fn a_server_that_is_no_sentinel_is_named() {
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "and a sentinel is no master: {error}");
 }
 
-#[test]
-fn a_replica_that_is_named_as_the_master_is_not_used() {
-    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
-    (0..3).for_each(|index| rename(&sentinels, index, sentinels.server(1)));
-    let error = probe(by_sentinels(&sentinels)).unwrap_err();
+fn a_replica_that_is_named_as_the_master_is_not_used(sentinels: &RedisSentinels) {
+    (0..3).for_each(|index| rename(sentinels, index, sentinels.server(1)));
+    let error = probe(by_sentinels(sentinels)).unwrap_err();
     // A sentinel names the real master again once it has read the replica's role.
     assert_eq!(error.kind, NodeErrorKind::ReadOnly, "{error}");
     assert!(error.to_string().contains(&sentinels.server(1).address()), "{error}");

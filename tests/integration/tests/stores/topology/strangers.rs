@@ -20,12 +20,13 @@ fn silent_server_times_out_and_a_drop_disconnects() {
     for config in KINDS {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let error = probe(config(&address)).unwrap_err();
+        let hasty = patient()
+            .restart_guard(false)
+            .connect_timeout(Duration::from_millis(300))
+            .redis(config(&address));
+        let error = block_on(block_on(hasty.look()).unwrap().remove(0).probe()).unwrap_err();
         assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
-        assert!(
-            error.to_string().contains(&format!("{address}: no reply within {CONNECT_TIMEOUT:?}")),
-            "{error}"
-        );
+        assert!(error.to_string().contains(&format!("{address}: no reply within 300ms")), "{error}");
 
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = start(config(&listener.local_addr().unwrap().to_string()));
@@ -55,17 +56,4 @@ fn slot_refreshes_are_rate_limited() {
     let looked = all_looks() - before;
     let most = u64::try_from(started.elapsed().as_millis() / 50).unwrap() + 2;
     assert!(looked <= most, "{looked} looks for {failed} requests, at most {most} expected");
-}
-
-#[test]
-fn probe_names_unreachable_masters() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    let node = connected(of_cluster(&cluster));
-    cluster.master(2).kill();
-    eventually("it is noticed", || {
-        let answer = block_on(Arc::clone(&node).probe());
-        answer.is_err_and(|error| {
-            error.to_string().contains(&format!("master {}", cluster.master(2).address()))
-        })
-    });
 }

@@ -4,7 +4,9 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::thread;
 
+use futures::future::join_all;
 use redlock::AcquireError;
 
 use super::switchover::{await_replicas, slow_sentinels};
@@ -32,18 +34,9 @@ pub(super) fn kill_replicas(group: &RedisSentinels, count: usize) {
 
 /// Each query has a connection of its own.
 pub(super) fn queries(sentinel: &RedisServer) -> u64 {
-    let info = sentinel.command(&["INFO", "stats"]).unwrap();
-    let (_, rest) = info.text().unwrap().split_once("total_connections_received:").unwrap();
+    let stats = info(sentinel, "stats");
+    let (_, rest) = stats.split_once("total_connections_received:").unwrap();
     rest.lines().next().unwrap().trim().parse().unwrap()
-}
-
-#[test]
-fn replicas_are_enough_while_all_sentinels_are_down() {
-    let group = slow_sentinels();
-    let locks = guarded(by_sentinels(&group));
-    kill_sentinels(&group, 3);
-
-    assert_grants_and_renews(&locks);
 }
 
 #[test]
@@ -54,8 +47,7 @@ fn replica_that_the_sentinels_list_by_another_address_counts() {
     replica.command(&["CONFIG", "SET", "replica-announce-ip", "localhost"]).unwrap();
     master.command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
     eventually("the master lists the name", || {
-        let info = master.command(&["INFO", "replication"]).unwrap();
-        let info = info.text().unwrap();
+        let info = info(master, "replication");
         info.contains("ip=localhost") && info.matches("state=online").count() == 2
     });
 
@@ -108,6 +100,7 @@ fn proof_does_not_wait_for_a_sentinel_that_hangs() {
 #[test]
 fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
     let group = slow_sentinels();
+    poll_often(&group);
     group.server(1).command(&["CONFIG", "SET", "replica-announced", "no"]).unwrap();
     eventually("the sentinels hide the replica", || {
         (0..3).all(|index| {
@@ -128,6 +121,7 @@ fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
 #[test]
 fn backup_that_the_sentinels_remember_keeps_the_proof_by_replicas() {
     let group = slow_sentinels();
+    poll_often(&group);
     let mut backup = TcpStream::connect(group.server(0).address()).unwrap();
     backup.write_all(b"SYNC\r\n").unwrap();
     eventually("the sentinels list the backup", || {
@@ -160,12 +154,7 @@ fn restricted_user_needs_no_further_permission() {
     let rule = by_sentinels(&group).restart_guard(true).acl_rule().replace(" +wait", "");
     let user = ["ACL", "SETUSER", "locker", "reset", "on", ">pw"];
     group.server(0).command(&[&user[..], &rule.split(' ').collect::<Vec<_>>()].concat()).unwrap();
-    for index in 0..3 {
-        group
-            .sentinel(index)
-            .command(&["ACL", "SETUSER", "default", "-sentinel|replicas", "-sentinel|master"])
-            .unwrap();
-    }
+    tell_sentinels(&group, "ACL SETUSER default -sentinel|replicas -sentinel|master");
 
     assert_grants_and_renews(&guarded(by_sentinels(&group).login("locker", "pw")));
 }
@@ -178,14 +167,19 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
     group.server(1).pause().unwrap();
     kill_sentinels(&group, 2);
 
-    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-    assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
-    assert!(error.to_string().contains("may have been replaced"), "{error}");
-    assert!(block_on(held.extend()).is_err());
-
+    // Each of these waits for the frozen replica.
     let doctor = patient().redis(by_sentinels(&group)).ttl(LONG).max_ttl(LONG);
-    let report = block_on(doctor.preflight(&block_on(doctor.look()).unwrap())).unwrap().to_string();
-    assert!(report.contains("may have been replaced"), "{report}");
+    thread::scope(|scope| {
+        scope.spawn(|| block_on(held.extend()).unwrap_err());
+        scope.spawn(|| {
+            let report = diagnose(&doctor).to_string();
+            assert!(report.contains("may have been replaced"), "{report}");
+        });
+
+        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+        assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
+        assert!(error.to_string().contains("may have been replaced"), "{error}");
+    });
 
     group.sentinel(0).restart().unwrap();
     assert_grants_and_renews(&locks);
@@ -228,8 +222,9 @@ fn replica_that_has_returned_proves_nothing_until_the_sentinels_confirm_the_mast
     await_replicas(master, 2);
 
     let new = block_on(patient().redis(by_sentinels(&group)).ttl(LONG).max_ttl(LONG).build()).unwrap();
-    for (locks, name) in [(&running, "a"), (&new, "b")] {
-        let error = block_on(locks.lock(name).try_acquire()).unwrap_err();
+    let attempts = [running.lock("a").try_acquire(), new.lock("b").try_acquire()];
+    for result in block_on(join_all(attempts)) {
+        let error = result.unwrap_err();
         assert!(error.to_string().contains("may have been replaced"), "{error}");
     }
 
@@ -287,19 +282,4 @@ fn quarantine_begins_only_once_most_sentinels_name_the_master() {
 
     group.sentinel(0).restart().unwrap();
     drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
-}
-
-#[test]
-fn lock_with_a_shorter_ttl_asks_no_sentinel() {
-    const LOCKS: u64 = 200;
-    let group = slow_sentinels();
-    let locks = guarded(by_sentinels(&group));
-    let before = queries(group.sentinel(0));
-
-    for number in 0..LOCKS {
-        drop(block_on(locks.lock(number.to_string()).ttl(LONG / 2).acquire()).unwrap());
-    }
-
-    // Only the regular polls remain, a few seconds apart.
-    assert!(queries(group.sentinel(0)) - before < LOCKS / 10);
 }

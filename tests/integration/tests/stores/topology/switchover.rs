@@ -15,10 +15,7 @@ const TTL: u64 = 300_000;
 /// server's role.
 pub(super) fn slow_sentinels() -> RedisSentinels {
     let group = steady_sentinels(RedisSentinels::start().unwrap());
-    for index in 0..3 {
-        let command = ["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "ECHO"];
-        group.sentinel(index).command(&command).unwrap();
-    }
+    tell_sentinels(&group, "SENTINEL SET mymaster rename-command SLAVEOF ECHO");
     await_replicas(group.server(0), 2);
     group
 }
@@ -27,12 +24,6 @@ pub(super) fn slow_sentinels() -> RedisSentinels {
 pub(super) fn allow_failover(group: &RedisSentinels) {
     let command = ["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "SLAVEOF"];
     group.sentinel(0).command(&command).unwrap();
-}
-
-/// A sentinel closes all connections of the replica that it promotes, so a command can fail once.
-fn info(server: &RedisServer, section: &str) -> String {
-    let ask = || server.command(&["INFO", section]);
-    ask().or_else(|_| ask()).unwrap().text().unwrap().to_owned()
 }
 
 pub(super) fn await_replicas(master: &RedisServer, count: usize) {
@@ -208,12 +199,8 @@ fn renewals_use_wait_again_after_its_permission_is_restored() {
 #[test]
 fn grants_cause_no_queries_to_sentinels() {
     let group = slow_sentinels();
-    // Each query has a connection of its own, also those of this test.
-    let connections = |index| {
-        let stats = info(group.sentinel(index), "stats");
-        let count = stats.lines().find_map(|line| line.strip_prefix("total_connections_received:"));
-        count.unwrap().parse::<u64>().unwrap()
-    };
+    // The count includes the queries of this test.
+    let connections = |index| super::succession::queries(group.sentinel(index));
     let (started, before) = (Instant::now(), (0..3).map(connections).sum::<u64>());
     let node = connected(by_sentinels(&group));
     assert!(is_granted(&acquire(&node, "a", 1)));

@@ -1,4 +1,4 @@
-//! TLS towards sentinels, the master that they name, and the members of a Cluster.
+//! The names in the certificates of servers that sentinels or a Cluster announce.
 
 use redlock_testkit::support::Certificates;
 
@@ -7,37 +7,6 @@ use super::*;
 /// The addresses with a name instead of the IP address.
 fn by_name(addresses: Vec<String>) -> Vec<String> {
     addresses.iter().map(|address| address.replace("127.0.0.1", "localhost")).collect()
-}
-
-#[test]
-fn sentinels_and_master_use_tls() {
-    let files = Certificates::new();
-    let sentinels = steady_sentinels(RedisSentinels::start_with_tls(files.server(false)).unwrap());
-    let config = RedisConfig::sentinel("mymaster", sentinels.sentinel_tls_addresses()).unwrap();
-    let locks = locks(config.clone().tls(files.trusting()));
-    let guard = block_on(locks.lock("a").acquire()).unwrap();
-    assert_eq!(sentinels.server(0).lock_keys().unwrap(), ["redlock:a"]);
-    block_on(guard.release()).unwrap();
-
-    let error = probe(config.tls(Certificates::new().trusting())).unwrap_err();
-    assert_eq!(error.kind, NodeErrorKind::Tls, "nobody trusts the sentinels: {error}");
-    assert!(error.to_string().contains(&sentinels.sentinel_tls_addresses()[1]), "{error}");
-}
-
-#[test]
-fn every_cluster_master_uses_tls() {
-    let files = Certificates::new();
-    let options = RedisServer::options().tls(files.server(false));
-    let cluster = steady_cluster(RedisCluster::start_with(3, &options).unwrap());
-    let config = RedisConfig::cluster(cluster.tls_addresses()).unwrap();
-    let locks = locks(config.clone().tls(files.trusting()));
-    for (home, name) in names(&cluster).iter().enumerate() {
-        let guard = block_on(locks.lock(name).acquire()).unwrap();
-        assert_eq!(cluster.master(home).lock_keys().unwrap(), [format!("redlock:{name}")]);
-        block_on(guard.release()).unwrap();
-    }
-    let error = probe(config.tls(Certificates::new().trusting())).unwrap_err();
-    assert_eq!(error.kind, NodeErrorKind::Tls, "nobody trusts the members: {error}");
 }
 
 /// Sentinels report IP addresses, which no certificate here contains.

@@ -11,12 +11,6 @@ use redlock_testkit::support::{LIMIT, balancer, fake_server, patient, poll};
 
 use super::*;
 
-/// Two independent servers that answer no four-letter word but `srvr`, which cannot be switched
-/// off.
-fn two_servers() -> [ZooKeeperEnsemble; 2] {
-    [(); 2].map(|()| ZooKeeperEnsemble::options().setting("4lw.commands.whitelist", "").start(1).unwrap())
-}
-
 /// Waits until the node reports a conflict of this kind, and returns its text.
 #[track_caller]
 fn await_conflict(node: &Arc<ZooKeeperNode>, kind: NodeErrorKind) -> String {
@@ -28,15 +22,22 @@ fn await_conflict(node: &Arc<ZooKeeperNode>, kind: NodeErrorKind) -> String {
     error.detail
 }
 
-/// The text of an operator's preflight checks.
-fn report(builder: &redlock::LocksBuilder) -> String {
-    let nodes = block_on(builder.look()).unwrap();
-    block_on(builder.preflight(&nodes)).unwrap().to_string()
+#[test]
+fn standalone_servers_are_told_apart() {
+    // They answer no four-letter word but `srvr`, which cannot be switched off.
+    let options = ZooKeeperEnsemble::options().setting("4lw.commands.whitelist", "");
+    let servers = [(); 2].map(|()| options.start(1).unwrap());
+    let [one, other] = &servers;
+
+    independent_servers_vote_only_as_separate_nodes(&servers);
+    stray_is_never_used_but_a_whole_move_is_followed(one, other);
+    late_contradiction_ends_the_vote(one, other);
+    standalone_server_is_not_used_beside_a_slow_or_leaderless_address(one, other);
+    preflight_finds_a_stray_and_a_name_of_two_servers(one, other);
+    start_does_not_wait_for_a_silent_minority(one);
 }
 
-#[test]
-fn independent_servers_vote_only_as_separate_nodes() {
-    let servers = two_servers();
+fn independent_servers_vote_only_as_separate_nodes(servers: &[ZooKeeperEnsemble; 2]) {
     let addresses = servers.each_ref().map(|server| server.member(0).address());
     let url = format!("zookeeper://{}/chroot", addresses.join(","));
     let separate = patient().nodes(servers.iter().map(ZooKeeperEnsemble::url)).build_blocking().unwrap();
@@ -51,15 +52,13 @@ fn independent_servers_vote_only_as_separate_nodes() {
     assert!(error.contains("a node with its own URL"), "{error}");
 
     let balanced = balancer(addresses.to_vec());
-    let report = report(&patient().nodes([format!("zookeeper://{balanced}")]));
+    let report = diagnose(&patient().nodes([format!("zookeeper://{balanced}")])).to_string();
     assert!(report.contains(&format!("connections to {balanced} lead to different")), "{report}");
 }
 
-#[test]
-fn stray_is_never_used_but_a_whole_move_is_followed() {
-    let [main, stray] = two_servers();
-    let network = gateways(&[&stray, &main, &main]);
-    let holder = connected(config(&main, "stray"));
+fn stray_is_never_used_but_a_whole_move_is_followed(main: &ZooKeeperEnsemble, stray: &ZooKeeperEnsemble) {
+    let network = gateways(&[stray, main, main]);
+    let holder = connected(config(main, "stray"));
     counter(acquire(&holder, "a", 1, 50_000));
 
     // The stray replies first.
@@ -78,10 +77,8 @@ fn stray_is_never_used_but_a_whole_move_is_followed() {
     eventually("the node has moved", || is_granted(&acquire(&node, "a", 2, 1_000)));
 }
 
-#[test]
-fn late_contradiction_ends_the_vote() {
-    let [one, other] = two_servers();
-    let network = gateways(&[&one, &other]);
+fn late_contradiction_ends_the_vote(one: &ZooKeeperEnsemble, other: &ZooKeeperEnsemble) {
+    let network = gateways(&[one, other]);
     shut(&network, [1]);
     let node = connected(config_at(&network.reached_at(0), "late"));
     counter(acquire(&node, "a", 1, 50_000));
@@ -93,14 +90,15 @@ fn late_contradiction_ends_the_vote() {
     assert!(one.data("/late/a/lock").unwrap().is_some(), "its holder still relies on the lock");
 }
 
-#[test]
-fn standalone_server_is_not_used_beside_a_slow_or_leaderless_address() {
-    let [one, other] = two_servers();
-    for server in [&one, &other] {
+fn standalone_server_is_not_used_beside_a_slow_or_leaderless_address(
+    one: &ZooKeeperEnsemble,
+    other: &ZooKeeperEnsemble,
+) {
+    for server in [one, other] {
         drop(connected(config(server, "beside")));
     }
 
-    let network = gateways(&[&one, &other]);
+    let network = gateways(&[one, other]);
     network.proxy(0, 1).delay(Some(millis(200)..millis(201)), 0);
     let node = start(config_at(&network.reached_at(0), "beside").connect_timeout(LIMIT));
     assert_eq!(block_on(node.probe()).unwrap_err().kind, NodeErrorKind::Foreign);
@@ -116,33 +114,29 @@ fn standalone_server_is_not_used_beside_a_slow_or_leaderless_address() {
     assert!(error.kind.is_transient() && error.detail.contains("lead to different"), "{error}");
 }
 
-#[test]
-fn preflight_finds_a_stray_and_a_name_of_two_servers() {
-    let [one, other] = two_servers();
-    let gateways = gateways(&[&one, &one, &other]);
+fn preflight_finds_a_stray_and_a_name_of_two_servers(one: &ZooKeeperEnsemble, other: &ZooKeeperEnsemble) {
+    let gateways = gateways(&[one, one, other]);
     let addresses = gateways.reached_at(0);
     let at = |addresses: &[String]| patient().zookeeper(config_at(addresses, "doctor"));
 
-    let text = report(&at(&addresses[..2]));
+    let text = diagnose(&at(&addresses[..2])).to_string();
     assert!(!text.contains("different"), "{text}");
 
-    let text = report(&at(&addresses));
+    let text = diagnose(&at(&addresses)).to_string();
     assert!(text.contains(&format!("{} is left out", addresses[2])), "{text}");
 
     let resolver = Resolver::new(&[&addresses[0], &addresses[2]]);
-    let text = report(&at(&["localhost:1".to_owned()]).env(resolver));
-    assert!(text.contains("connections to localhost:1 lead to different"), "{text}");
+    let text = diagnose(&at(&["node.test:2181".to_owned()]).env(resolver)).to_string();
+    assert!(text.contains("connections to node.test:2181 lead to different"), "{text}");
 }
 
-#[test]
-fn start_does_not_wait_for_a_silent_minority() {
-    let server = ZooKeeperEnsemble::start(1).unwrap();
-    let network = gateways(&[&server; 3]);
+fn start_does_not_wait_for_a_silent_minority(server: &ZooKeeperEnsemble) {
+    let network = gateways(&[server; 3]);
     network.proxy(0, 0).cut(Direction::Both);
 
     // The request ends long before an attempt at the silent address does.
     let node = start(config_at(&network.reached_at(0), "redlock").connect_timeout(LIMIT));
-    counter(acquire(&node, "a", 1, 1_000));
+    counter(acquire(&node, "prompt", 1, 1_000));
 
     network.proxy(0, 0).mend();
     eventually("one connection is left", || network.proxies().map(Proxy::connections).sum::<usize>() == 1);
@@ -211,22 +205,6 @@ fn standalone_server_with_a_copied_id_is_a_stray() {
     let mixed = [copy.member(0), ensemble.member(0), ensemble.member(1)].map(ZooKeeperMember::address);
     await_conflict(&start(config_at(&mixed[..2], "copy")), NodeErrorKind::Foreign);
 
-    let text = report(&patient().zookeeper(config_at(&mixed, "copy")));
+    let text = diagnose(&patient().zookeeper(config_at(&mixed, "copy"))).to_string();
     assert!(text.contains(&format!("{} is left out", mixed[0])), "{text}");
-}
-
-#[test]
-fn encoded_at_sign_is_a_part_of_the_path() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let address = ensemble.member(0).address();
-    let locks_at = |config: ZooKeeperConfig| {
-        let config = config.touch_delay(TOUCH_DELAY).connect_timeout(CONNECT_TIMEOUT);
-        block_on(patient().restart_guard(false).zookeeper(config).build()).unwrap()
-    };
-
-    let by_prefix = locks_at(ZooKeeperConfig::new([&address]).unwrap().prefix("app@prod/redlock"));
-    let _guard = block_on(by_prefix.lock("job").try_acquire()).unwrap().unwrap();
-
-    let encoded = locks_at(ZooKeeperConfig::from_url(&format!("zookeeper://{address}/app%40prod")).unwrap());
-    assert!(block_on(encoded.lock("job").try_acquire()).unwrap().is_none());
 }

@@ -1,13 +1,10 @@
 //! Clients whose transactions a test can hold back.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpStream};
+use std::sync::Mutex;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread;
 
-use redlock_testkit::armed::{ArmedFault, ArmedFaults};
 use redlock_testkit::moved_env::MovedEnv;
-use redlock_testkit::support::{LIMIT, fake_server};
+use redlock_testkit::support::LIMIT;
 use zookeeper_client::Client;
 
 use super::*;
@@ -33,8 +30,9 @@ pub(super) fn plain_client(ensemble: &ZooKeeperEnsemble) -> (tokio::runtime::Run
 pub(super) struct Delayed {
     pub(super) node: Arc<ZooKeeperNode>,
     pub(super) env: Arc<MovedEnv>,
-    held: Receiver<Sender<()>>,
-    _faults: ArmedFaults,
+    /// A barrier for each transaction that is held back. `None` lets them pass.
+    held: Mutex<Option<Receiver<Sender<()>>>>,
+    _network: Network,
 }
 
 impl Delayed {
@@ -43,34 +41,40 @@ impl Delayed {
     }
 
     /// The same for another path.
-    pub(super) fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &'static str) -> Self {
-        let server = ensemble.addresses().remove(0);
+    pub(super) fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &str) -> Self {
+        // An operation has a type, a flag, the error -1 and a path.
+        let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(path.len()).unwrap()];
+        let wanted = [&header, path.as_bytes()].concat();
+
+        let network = gateways(&[ensemble]);
         let (report, held) = mpsc::channel();
-        let faults = ArmedFaults::default();
-        let fault = faults.arm(format!("a delay of operation {operation} on {path}"));
-        let address = fake_server(move |client| {
-            let _ = TcpStream::connect(server)
-                .map(|server| forward(client, server, operation, path, &report, &fault));
+        network.proxy(0, 0).inject(move |request| {
+            if request.windows(wanted.len()).any(|window| window == wanted) {
+                // This stops the whole proxy, which has no other client.
+                let (barrier, dropped) = mpsc::channel();
+                drop(report.send(barrier));
+                dropped.recv().unwrap_or_default();
+            }
+            None
         });
 
         let env = MovedEnv::new();
-        let config = config_at(&[address.to_string()], "app").connect_timeout(LIMIT);
+        let config = config_at(&network.reached_at(0), "app").connect_timeout(LIMIT);
         let node = ZooKeeperNode::start(config, env.clone(), Protections::default()).unwrap();
         eventually("the node is connected", || {
             block_on(Arc::clone(&node).probe()).is_ok() && admit(&node).is_ok()
         });
-        Self { node, env, held, _faults: faults }
+        Self { node, env, held: Mutex::new(Some(held)), _network: network }
     }
 
     /// Runs a request, and `rival` before its first such transaction.
     pub(super) fn overtaken<T: Send>(
-        self,
+        &self,
         request: impl FnOnce(&Arc<ZooKeeperNode>) -> T + Send,
         rival: impl FnOnce(),
     ) -> T {
-        let node = Arc::clone(&self.node);
         thread::scope(|scope| {
-            let running = scope.spawn(|| request(&node));
+            let running = scope.spawn(|| request(&self.node));
             let barrier = self.barrier();
             rival();
             drop(barrier);
@@ -84,7 +88,8 @@ impl Delayed {
             let work = scope.spawn(work);
             let mut count = 0;
             eventually("the work has ended", || {
-                count += self.held.try_iter().map(|_barrier| disturb()).count();
+                let held = self.held.lock().unwrap();
+                count += held.as_ref().unwrap().try_iter().map(|_barrier| disturb()).count();
                 work.is_finished()
             });
             assert!(count > 0);
@@ -94,37 +99,8 @@ impl Delayed {
 
     /// Waits for the first such transaction. It goes on when the result is dropped, and later ones
     /// pass.
-    pub(super) fn barrier(self) -> Sender<()> {
-        self.held.recv_timeout(LIMIT).unwrap()
-    }
-}
-
-fn forward(
-    mut client: TcpStream,
-    mut server: TcpStream,
-    operation: u8,
-    path: &str,
-    report: &Sender<Sender<()>>,
-    fault: &ArmedFault,
-) -> io::Result<()> {
-    let mut replies = server.try_clone()?;
-    let mut to_client = client.try_clone()?;
-    thread::spawn(move || io::copy(&mut replies, &mut to_client).and(to_client.shutdown(Shutdown::Both)));
-    // An operation has a type, a flag, the error -1 and a path.
-    let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(path.len()).unwrap()];
-    let wanted = [&header, path.as_bytes()].concat();
-    loop {
-        let mut length = [0; 4];
-        client.read_exact(&mut length)?;
-        let is_four_letter_word = length[0] != 0;
-        let mut body = vec![0; if is_four_letter_word { 0 } else { u32::from_be_bytes(length) as usize }];
-        client.read_exact(&mut body)?;
-        if body.windows(wanted.len()).any(|window| window == wanted) {
-            fault.fire();
-            let (barrier, dropped) = mpsc::channel();
-            drop(report.send(barrier));
-            let _ = dropped.recv();
-        }
-        server.write_all(&[&length[..], &body].concat())?;
+    pub(super) fn barrier(&self) -> Sender<()> {
+        let held = self.held.lock().unwrap().take().unwrap();
+        held.recv_timeout(LIMIT).unwrap()
     }
 }

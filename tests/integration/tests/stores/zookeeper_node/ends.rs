@@ -1,6 +1,7 @@
 //! The expiry and cleanup of locks that nobody releases.
 
 use futures::FutureExt as _;
+use redlock_testkit::support::{LIMIT, patient};
 
 use super::*;
 
@@ -56,28 +57,35 @@ fn unrenewed_lock_expires_and_leaves_nothing() {
 }
 
 #[test]
-fn locks_left_to_expire_outlast_their_client() {
+fn no_client_ends_a_lock_early() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+
+    thread::scope(|scope| {
+        scope.spawn(|| locks_left_to_expire_outlast_their_client(&ensemble));
+        scope.spawn(|| client_spares_a_lock_that_another_client_extended(&ensemble));
+        scope.spawn(|| shutdown_closes_only_a_session_without_locks(&ensemble));
+    });
+}
+
+fn locks_left_to_expire_outlast_their_client(ensemble: &ZooKeeperEnsemble) {
     let [one, two] = [(); 2].map(|()| {
-        let node = connected(config(&ensemble, "left"));
-        redlock_testkit::support::patient().node(node).ttl(millis(4_000)).build_blocking().unwrap()
+        let node = connected(config(ensemble, "left"));
+        patient().node(node).ttl(millis(4_000)).build_blocking().unwrap()
     });
     let (guard, permit) = (one.lock("a").acquire().unwrap(), one.semaphore("b", 1).acquire().unwrap());
     let valid_until = [guard.valid_until(), permit.valid_until()];
     drop(one);
     guard.let_expire();
     permit.let_expire();
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(|| assert!(two.lock("a").acquire().unwrap().acquired_at() >= valid_until[0]));
         assert!(two.semaphore("b", 1).acquire().unwrap().acquired_at() >= valid_until[1]);
     });
     eventually("the session is closed", || ensemble.children("/left/#redlock:sessions").unwrap().len() == 1);
 }
 
-#[test]
-fn client_spares_a_lock_that_another_client_extended() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let lasting = || config(&ensemble, "moved");
+fn client_spares_a_lock_that_another_client_extended(ensemble: &ZooKeeperEnsemble) {
+    let lasting = || config(ensemble, "moved");
     let [one, two] = [(); 2].map(|()| connected(lasting()));
     counter(acquire(&one, "a", 1, 6_000));
     assert!(is_granted(&extend(&two, "a", 1, 50_000)));
@@ -98,7 +106,7 @@ fn new_names_are_granted_during_a_sweep() {
     };
     assert!(block_on(futures::future::join_all((0..100).map(brief))).iter().all(is_granted));
     let has_old = || ensemble.children("/sweep").unwrap().iter().any(|name| name.starts_with("old-"));
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let swept = scope.spawn(|| eventually("the old counters are removed", || !has_old()));
         for number in (0..).take_while(|_| !swept.is_finished()) {
             counter(acquire(&node, &format!("new-{number}"), 2, 1_000));
@@ -106,12 +114,8 @@ fn new_names_are_granted_during_a_sweep() {
     });
 }
 
-#[test]
-fn shutdown_closes_only_a_session_without_locks() {
-    use redlock_testkit::support::{LIMIT, patient};
-
-    let server = ZooKeeperEnsemble::start(1).unwrap();
-    drop(connected(config(&server, "warm")));
+fn shutdown_closes_only_a_session_without_locks(server: &ZooKeeperEnsemble) {
+    drop(connected(config(server, "warm")));
     let [holder, idle] =
         [(); 2].map(|()| block_on(patient().nodes([server.url()]).ttl(LIMIT).build()).unwrap());
     block_on(holder.lock("left").acquire()).unwrap().let_expire();

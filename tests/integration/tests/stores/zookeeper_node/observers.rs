@@ -1,7 +1,5 @@
 //! Observers of an election stay out of the queue of its candidates.
 
-use std::thread;
-
 use redlock::{Election, Observation};
 use redlock_testkit::support::patient;
 

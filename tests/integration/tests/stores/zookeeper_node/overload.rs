@@ -3,7 +3,6 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Mutex, MutexGuard};
-use std::thread;
 
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::{LIMIT, fake_server};
@@ -118,6 +117,7 @@ fn struggling_server_gets_no_further_sessions() {
         scope.spawn(|| frozen_server_collects_one_request(&server));
         scope.spawn(|| start_outlasts_a_full_server(&server));
         scope.spawn(|| lasting_limit_is_named(&server));
+        scope.spawn(|| member_that_is_cut_off_is_left(&server));
     });
 }
 
@@ -224,11 +224,8 @@ fn busy_slow_ensemble_gets_one_extra_probe(server: &ZooKeeperEnsemble) {
     assert!(probes() <= before + 1);
 }
 
-#[test]
-fn member_that_is_cut_off_is_left() {
-    let server = ZooKeeperEnsemble::start(1).unwrap();
-    drop(connected(config(&server, "overload")));
-    let (members, node) = connect_to_first(&server);
+fn member_that_is_cut_off_is_left(server: &ZooKeeperEnsemble) {
+    let (members, node) = connect_to_first(server);
     counter(acquire(&node, "job", 1, 50_000));
 
     // Only this member stalls. A client that waited out the silence would test it at least four

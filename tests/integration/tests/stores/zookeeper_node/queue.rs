@@ -41,7 +41,7 @@ fn release_wakes_one_waiter_at_a_time() {
     }
     // A surplus notification would show here.
     eventually("those who were woken have left", || waiters() == 20 - woken_in_all);
-    std::thread::sleep(millis(700));
+    thread::sleep(millis(700));
     let told = watches.iter_mut().filter_map(|(_, watch)| watch.as_mut()?.now_or_never()).count();
     assert_eq!(told, 0, "nobody is told while it is held");
     // On a busy machine a woken waiter may acquire late, so the next one is notified too. A
@@ -123,6 +123,6 @@ fn dead_waiters_delay_the_next_one_for_less_than_two_seconds() {
 
     let (delay, last) = hand_over_behind(&server, &node, 1);
     assert!(delay < millis(2_000), "{delay:?}");
-    std::thread::sleep(millis(1_000));
+    thread::sleep(millis(1_000));
     assert!(last.now_or_never().is_none(), "only one waiter is woken");
 }

@@ -1,7 +1,5 @@
 //! Something happens between the read of a request and its transaction, or between two requests.
 
-use std::thread;
-
 use redlock::node::{Effect, RefusalReason};
 use redlock_testkit::asking::{self, raising, refusal, ttl};
 use redlock_testkit::support::LIMIT;

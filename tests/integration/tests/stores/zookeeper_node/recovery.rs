@@ -30,18 +30,24 @@ fn assert_grants_within(locks: &Locks, limit: Duration) {
 }
 
 #[test]
-fn replaced_session_stays_open_while_a_holder_relies_on_it() {
+fn holder_outlasts_its_connection() {
     let server = ZooKeeperEnsemble::start(1).unwrap();
-    let network = gateways(&[&server]);
+
+    replaced_session_stays_open_while_a_holder_relies_on_it(&server);
+    holder_reconnects_while_its_credentials_provider_fails(&server);
+}
+
+fn replaced_session_stays_open_while_a_holder_relies_on_it(server: &ZooKeeperEnsemble) {
+    let network = gateways(&[server]);
     let holder = connected(config_at(&network.reached_at(0), "redlock"));
     counter(acquire(&holder, "a", 1, 50_000));
-    let of_holder = sessions(&server);
+    let of_holder = sessions(server);
     let idle = connected(config_at(&network.reached_at(0), "redlock"));
-    let old = sessions(&server);
+    let old = sessions(server);
 
     network.proxy(0, 0).reset();
     eventually("both have new sessions, and only the holder keeps its old one", || {
-        let (kept, new): (Vec<_>, Vec<_>) = sessions(&server).into_iter().partition(|id| old.contains(id));
+        let (kept, new): (Vec<_>, Vec<_>) = sessions(server).into_iter().partition(|id| old.contains(id));
         kept == of_holder && new.len() == 2
     });
 
@@ -67,8 +73,7 @@ fn old_session_serves_if_it_has_the_last_connection() {
     }
 }
 
-#[test]
-fn holder_reconnects_while_its_credentials_provider_fails() {
+fn holder_reconnects_while_its_credentials_provider_fails(server: &ZooKeeperEnsemble) {
     static IS_DOWN: AtomicBool = AtomicBool::new(false);
     let provider = |_| async {
         if IS_DOWN.load(Ordering::SeqCst) {
@@ -77,12 +82,11 @@ fn holder_reconnects_while_its_credentials_provider_fails() {
         Ok(Credentials::new("hunter2").username("locker"))
     };
 
-    let server = ZooKeeperEnsemble::start(1).unwrap();
-    let network = gateways(&[&server]);
+    let network = gateways(&[server]);
     let url = format!("zookeeper://{}", network.proxy(0, 0).reached_at());
     let builder = Locks::builder().nodes([url]).connect_timeout(LIMIT).credentials_provider(provider);
     let locks = block_on(builder.node_timeout(millis(5_000)).build()).unwrap();
-    let guard = block_on(locks.lock("a").ttl(millis(30_000)).acquire()).unwrap();
+    let guard = block_on(locks.lock("with-login").ttl(millis(30_000)).acquire()).unwrap();
 
     IS_DOWN.store(true, Ordering::SeqCst);
     network.proxy(0, 0).reset();

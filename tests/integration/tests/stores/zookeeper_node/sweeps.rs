@@ -1,7 +1,5 @@
 //! The removal of unused counters lowers no token and ends no lock.
 
-use std::thread;
-
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{LIMIT, patient};
 use zookeeper_client::{Acl, Acls, AuthId, CreateMode, Permission};
@@ -35,13 +33,26 @@ fn assert_token_rises(ensemble: &ZooKeeperEnsemble, finish_sweep: impl FnOnce())
 }
 
 #[test]
-fn token_rises_after_a_sweep() {
+fn sweeps_lower_no_token_and_end_no_lock() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let sweeper = Delayed::connect(&ensemble, DELETE);
+
+    // Sessions take turns at sweeping, so this check needs the server for itself.
+    short_lived_clients_remove_only_expired_counters(&ensemble);
+
+    thread::scope(|scope| {
+        scope.spawn(|| token_rises_after_a_sweep(&ensemble));
+        scope.spawn(|| swept_value_is_read_with_or_without_its_sign(&ensemble));
+        scope.spawn(|| sweep_spares_the_lock_of_an_outer_prefix(&ensemble));
+        scope.spawn(|| deleted_session_znode_is_replaced(&ensemble));
+    });
+}
+
+fn token_rises_after_a_sweep(ensemble: &ZooKeeperEnsemble) {
+    let sweeper = Delayed::connect(ensemble, DELETE);
     let node = Arc::clone(&sweeper.node);
     let (_, last) = tokens(&node, "job", Duration::ZERO);
     let barrier = sweeper.barrier();
-    assert_token_rises(&ensemble, || {
+    assert_token_rises(ensemble, || {
         drop(barrier);
         eventually("the counter is removed", || ensemble.data(COUNTER).unwrap().is_none());
     });
@@ -49,48 +60,47 @@ fn token_rises_after_a_sweep() {
     assert_eq!(stored, format!("+{last}"));
 }
 
-#[test]
-fn short_lived_clients_remove_only_expired_counters() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let holder = client(&ensemble.url(), "app");
+fn short_lived_clients_remove_only_expired_counters(ensemble: &ZooKeeperEnsemble) {
+    let holder = client(&ensemble.url(), "brief");
     counter(acquire(&holder, "held", 1, 50_000));
     // The clock alone would give a smaller token than this.
     let highest = tokens(&holder, "kept", Duration::from_secs(3_600)).1 + 3_600_000_000;
 
-    let (_runtime, other) = plain_client(&ensemble);
+    let (_runtime, other) = plain_client(ensemble);
     let public = CreateMode::Persistent.with_acls(Acls::anyone_all());
     let write_only = [Acl::new(Permission::WRITE, AuthId::anyone())];
     let private = CreateMode::Persistent.with_acls(Acls::new(&write_only));
     let mut writer = other.new_multi_writer();
-    writer.add_create("/app/foreign", b"no counter", &public).unwrap();
-    writer.add_create("/app/private", b"1 1", &private).unwrap();
+    writer.add_create("/brief/foreign", b"no counter", &public).unwrap();
+    writer.add_create("/brief/private", b"1 1", &private).unwrap();
     for item in 0..100 {
-        writer.add_create(&format!("/app/early-{item}"), format!("{highest} 1").as_bytes(), &public).unwrap();
+        writer
+            .add_create(&format!("/brief/early-{item}"), format!("{highest} 1").as_bytes(), &public)
+            .unwrap();
     }
     block_on(writer.commit()).unwrap();
 
     // Two turns are at most 21 sessions apart.
     for _ in 0..21 {
-        drop(client(&ensemble.url(), "app"));
+        drop(client(&ensemble.url(), "brief"));
     }
 
-    let mut names = ensemble.children("/app").unwrap();
+    let mut names = ensemble.children("/brief").unwrap();
     names.retain(|name| !name.starts_with('#'));
     names.sort();
     assert_eq!(names, ["foreign", "held", "kept", "private"]);
     assert!(tokens(&holder, "early-0", LIMIT).0 > highest);
 }
 
-#[test]
-fn swept_value_is_read_with_or_without_its_sign() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let (node, (_runtime, sweeper)) = (client(&ensemble.url(), "app"), plain_client(&ensemble));
+fn swept_value_is_read_with_or_without_its_sign(ensemble: &ZooKeeperEnsemble) {
+    let (node, (_runtime, sweeper)) = (client(&ensemble.url(), "signs"), plain_client(ensemble));
     let mut highest = tokens(&node, "other", LIMIT).1;
 
     for (lock, sign) in [("unsigned", ""), ("signed", "+")] {
         // The clock alone would give a smaller token than this.
         highest += 3_600_000_000;
-        block_on(sweeper.set_data(SWEPT, format!("{sign}{highest}").as_bytes(), None)).unwrap();
+        block_on(sweeper.set_data("/signs/#redlock:swept", format!("{sign}{highest}").as_bytes(), None))
+            .unwrap();
         assert!(tokens(&node, lock, LIMIT).0 > highest, "{lock}");
     }
 }
@@ -111,20 +121,18 @@ fn name_in_use_does_not_stop_a_sweep() {
     assert!(look(&holder, "job").held);
 }
 
-#[test]
-fn sweep_spares_the_lock_of_an_outer_prefix() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+fn sweep_spares_the_lock_of_an_outer_prefix(ensemble: &ZooKeeperEnsemble) {
     let env = MovedEnv::new();
     let inner =
-        ZooKeeperNode::start(config(&ensemble, "app/job"), Arc::clone(&env) as _, Protections::default())
+        ZooKeeperNode::start(config(ensemble, "outer/job"), Arc::clone(&env) as _, Protections::default())
             .unwrap();
     eventually("the node is connected", || block_on(Arc::clone(&inner).probe()).is_ok());
-    tokens(&client(&ensemble.url(), "app/job"), "left", Duration::ZERO);
-    let outer = client(&ensemble.url(), "app");
+    tokens(&client(&ensemble.url(), "outer/job"), "left", Duration::ZERO);
+    let outer = client(&ensemble.url(), "outer");
     counter(acquire(&outer, "job", 1, 50_000));
     // The first listing is due by then.
     env.skip(Duration::from_secs(1_000));
-    eventually("the listed counter is removed", || ensemble.data("/app/job/left").unwrap().is_none());
+    eventually("the listed counter is removed", || ensemble.data("/outer/job/left").unwrap().is_none());
     assert!(look(&outer, "job").held);
 }
 
@@ -182,11 +190,10 @@ fn constant_sweeps_starve_no_period() {
     far.disturbed(run_twice, || assert!(block_on(sweeper.set_data(PERIODS, b"", None)).is_ok()));
 }
 
-#[test]
-fn deleted_session_znode_is_replaced() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let (node, (_runtime, operator)) = (client(&ensemble.url(), "app"), plain_client(&ensemble));
-    let markers = ensemble.ephemerals().unwrap();
+fn deleted_session_znode_is_replaced(ensemble: &ZooKeeperEnsemble) {
+    let (node, (_runtime, operator)) = (client(&ensemble.url(), "deleted"), plain_client(ensemble));
+    let mut markers = ensemble.ephemerals().unwrap();
+    markers.retain(|path| path.starts_with("/deleted/"));
     counter(acquire(&node, "held", 1, 50_000));
     markers.iter().for_each(|marker| block_on(operator.delete(marker, None)).unwrap());
     eventually("the node grants again", || is_granted(&acquire(&node, "job", 1, 50_000)));

@@ -7,9 +7,17 @@ use super::delayed::{Delayed, SET_DATA};
 use super::*;
 
 #[test]
-fn lock_is_limited_by_its_session_and_can_change_sessions() {
+fn votes_depend_on_their_session() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let [one, two] = [(); 2].map(|()| connected(config(&ensemble, "votes").session_timeout(millis(30_000))));
+
+    lock_is_limited_by_its_session_and_can_change_sessions(&ensemble);
+    timed_out_acquire_leaves_no_lock_without_a_release(&ensemble);
+    // This kills the server.
+    broken_connection_leaves_the_effect_unknown(&ensemble);
+}
+
+fn lock_is_limited_by_its_session_and_can_change_sessions(ensemble: &ZooKeeperEnsemble) {
+    let [one, two] = [(); 2].map(|()| connected(config(ensemble, "votes").session_timeout(millis(30_000))));
     counter(acquire(&two, "a", 3, 20_000));
     assert!(is_granted(&extend(&one, "a", 3, 20_000)));
     drop(two);
@@ -19,7 +27,7 @@ fn lock_is_limited_by_its_session_and_can_change_sessions() {
     let error = acquire(&one, "long", 1, 29_000).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported);
     assert!(error.detail.contains("30s") && error.detail.contains("30.8s"), "{error}");
-    let capped = start(config(&ensemble, "votes").session_timeout(Duration::from_secs(120)));
+    let capped = start(config(ensemble, "votes").session_timeout(Duration::from_secs(120)));
     let error = acquire(&capped, "long", 1, 100_000).unwrap_err();
     assert!(error.detail.contains("60s") && error.detail.contains("maxSessionTimeout"), "{error}");
 
@@ -29,9 +37,7 @@ fn lock_is_limited_by_its_session_and_can_change_sessions() {
     assert_eq!(ensemble.children("/").unwrap(), ["due:lock", "redlock", "votes", "zookeeper"]);
 }
 
-#[test]
-fn timed_out_acquire_leaves_no_lock_without_a_release() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+fn timed_out_acquire_leaves_no_lock_without_a_release(ensemble: &ZooKeeperEnsemble) {
     let network = Network::start(&ensemble.addresses(), 1).unwrap();
     let config = ZooKeeperConfig::new(network.reached_at(0)).unwrap().prefix("cut").touch_delay(TOUCH_DELAY);
     let node = connected(config.session_timeout(SESSION));
@@ -42,7 +48,7 @@ fn timed_out_acquire_leaves_no_lock_without_a_release() {
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Timeout, Effect::Unknown));
     network.proxy(0, 0).mend();
     eventually("it is connected again", || acquire(&node, "other", 2, 300).is_ok());
-    eventually("nothing is left", || locked(&ensemble, "/cut") == 0);
+    eventually("nothing is left", || locked(ensemble, "/cut") == 0);
 }
 
 #[test]
@@ -56,16 +62,14 @@ fn renewed_lock_outlasts_the_session_timeout() {
     counter(acquire(&steady, "s", 1, 2_000));
     while Instant::now().saturating_since(began) < millis(6_000) {
         assert!(is_granted(&extend(&steady, "s", 1, 2_000)));
-        std::thread::sleep(millis(50));
+        thread::sleep(millis(50));
     }
 }
 
-#[test]
-fn broken_connection_leaves_the_effect_unknown() {
-    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let delayed = Delayed::connect(&ensemble, SET_DATA);
+fn broken_connection_leaves_the_effect_unknown(ensemble: &ZooKeeperEnsemble) {
+    let delayed = Delayed::connect(ensemble, SET_DATA);
     // Only the counter of a used name is written with that operation.
-    let earlier = connected(config(&ensemble, "app"));
+    let earlier = connected(config(ensemble, "app"));
     counter(acquire(&earlier, "job", 1, 50_000));
     release(&earlier, "job", 1);
 
