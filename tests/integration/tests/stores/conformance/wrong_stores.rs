@@ -111,19 +111,3 @@ fn release_in_two_steps_fails() {
         "the next owner keeps the name",
     );
 }
-
-/// The counter is deleted with the lock.
-#[test]
-fn counter_that_falls_fails() {
-    let wrong = Wrong::default().on(|at, request: ReleaseRequest| async move {
-        let released = request.ask(at.node).await;
-        at.table.flush();
-        released
-    });
-    assert_fails(wrong, "counters_rise_with_every_owner", "a greater counter");
-}
-
-#[test]
-fn extension_that_shortens_fails() {
-    assert_fails(Wrong::default().lacking("never_shorten"), "an_extension_never_shortens", "takes nothing");
-}

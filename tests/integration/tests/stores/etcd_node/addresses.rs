@@ -33,6 +33,12 @@ fn replace(gateway: &Proxy, server: &EtcdEnsemble) {
     gateway.reset();
 }
 
+/// Closes the connections of a gateway, and each new one.
+fn shut(gateway: &Proxy) {
+    gateway.lead_to(&fake_server(drop).to_string());
+    gateway.reset();
+}
+
 /// Takes the lock `held` directly.
 fn hold(ensemble: &EtcdEnsemble) {
     assert!(is_granted(&acquire(&start(config(ensemble)), "held", 1, 600_000)));
@@ -66,6 +72,10 @@ fn assert_is_left_out(node: &Arc<EtcdNode>, stray: &str) {
 fn independent_servers_are_refused_with_a_remedy_that_works() {
     let [first, twin] = start_with_equal_ids();
     let other = start_unsynced(1);
+    let doctor_objects_to_one_name = |addresses: [&str; 2]| {
+        let report = diagnose(&patient().nodes(["etcd://node.test"]).env(Resolver::new(&addresses)));
+        report.of(Severity::Error).any(|error| error.to_string().contains("different etcd clusters"))
+    };
 
     for second in [&twin, &other] {
         let addresses = [address(&first), address(second)];
@@ -77,7 +87,11 @@ fn independent_servers_are_refused_with_a_remedy_that_works() {
 
         assert_eq!(acquire(&node_at(&addresses), "a", 1, 60_000).unwrap_err().kind, NodeErrorKind::Foreign);
         assert_eq!(diagnose(&patient().nodes([url(&addresses)])).worst(), Severity::Error);
+        assert!(doctor_objects_to_one_name([&addresses[0], &addresses[1]]));
     }
+
+    let gateway = gateways(&[address(&first)]);
+    assert!(!doctor_objects_to_one_name([&address(&first), &gateway.proxy(0, 0).reached_at()]));
 
     let locks = build(&[address(&first)]).unwrap();
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
@@ -104,11 +118,7 @@ fn stray_that_is_first_and_fastest_is_left_out() {
         assert!(report.absent_members()[0].detail.contains("remove that address"), "{report}");
 
         // An outage of the majority must not promote it.
-        let closing_server = fake_server(drop).to_string();
-        for gateway in network.proxies() {
-            gateway.lead_to(&closing_server);
-            gateway.reset();
-        }
+        network.proxies().for_each(shut);
         for _ in 0..5 {
             let vote = acquire(&node, "held", 2, 60_000);
             if vote.is_ok() {
@@ -163,19 +173,26 @@ fn reinstalled_member_is_left_out_until_it_rejoins() {
 
     replace(network.proxy(0, 0), &founder);
     eventually("all addresses serve again", is_complete);
+
+    // With two addresses, it is refused even while the other member is down.
+    let node = node_at(&addresses[..2]);
+    block_on(Arc::clone(&node).examine()).unwrap();
+    shut(network.proxy(0, 1));
+    replace(network.proxy(0, 0), &reinstalled);
+    eventually("the conflict is found", || {
+        acquire(&node, "held", 2, 60_000).is_err_and(|error| error.kind == NodeErrorKind::Foreign)
+    });
 }
 
 #[test]
 fn client_that_knew_the_founder_alone_fails_over_to_a_later_member() {
     // The reinstalled member replies as the founder did before the cluster grew.
     let [_founder, second, alone] = start_grown_cluster();
-    let closing_server = fake_server(drop).to_string();
-    let network = gateways(&[address(&alone), closing_server.clone()]);
+    let network = gateways(&[address(&alone), fake_server(drop).to_string()]);
     let node = node_at(&network.reached_at(0));
     lock_once(&node, "a", 1);
 
-    network.proxy(0, 0).lead_to(&closing_server);
-    network.proxy(0, 0).reset();
+    shut(network.proxy(0, 0));
     eventually("the founder is gone", || acquire(&node, "b", 1, 60_000).is_err());
     replace(network.proxy(0, 1), &second);
     assert_finds_holder(&node);
@@ -300,42 +317,9 @@ fn correct_list_waits_for_no_hanging_member_and_needs_no_lease() {
 }
 
 #[test]
-fn doctor_finds_one_name_for_several_clusters() {
-    let [first, twin] = start_with_equal_ids();
-    let other = start_unsynced(1);
-    let gateway = gateways(&[address(&first)]);
-
-    for (second, is_one) in
-        [(address(&twin), false), (address(&other), false), (gateway.proxy(0, 0).reached_at(), true)]
-    {
-        let resolver = Resolver::new(&[&address(&first), &second]);
-        let report = diagnose(&patient().nodes(["etcd://node.test"]).env(resolver));
-
-        let is_reported =
-            report.of(Severity::Error).any(|error| error.to_string().contains("different etcd clusters"));
-        assert_eq!(is_reported, !is_one, "{report}");
-    }
-}
-
-#[test]
 fn emptied_etcd_gets_a_quarantine_although_it_keeps_its_id() {
     let [old, new] = start_with_equal_ids();
     crate::emptied::assert_waits_after_replacement("etcd", address(&old), &address(&new));
-}
-
-#[test]
-fn reinstalled_member_is_refused_while_the_other_is_down() {
-    let [founder, second, reinstalled] = start_grown_cluster();
-    let network = gateways(&[address(&founder), address(&second)]);
-    let node = node_at(&network.reached_at(0));
-    block_on(Arc::clone(&node).examine()).unwrap();
-
-    network.proxy(0, 1).lead_to(&fake_server(drop).to_string());
-    network.proxy(0, 1).reset();
-    replace(network.proxy(0, 0), &reinstalled);
-    eventually("the conflict is found", || {
-        acquire(&node, "held", 2, 60_000).is_err_and(|error| error.kind == NodeErrorKind::Foreign)
-    });
 }
 
 #[test]

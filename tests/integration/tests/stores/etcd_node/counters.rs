@@ -59,14 +59,6 @@ fn slow_clock_does_not_push_the_bound_ahead() {
 }
 
 #[test]
-fn slightly_fast_clock_moves_no_other_name() {
-    let ensemble = start_unsynced(1);
-    token(&with_clock_off_by(&ensemble, 30), "a", 1);
-
-    assert!(token(&with_clock_off_by(&ensemble, 0), "b", 1) < real_env().unwrap().wall_micros());
-}
-
-#[test]
 fn names_follow_the_clock_again_once_the_bound_and_counters_are_deleted() {
     let ensemble = start_unsynced(1);
     let node = with_clock_off_by(&ensemble, 0);
@@ -87,6 +79,7 @@ fn right_clock_ignores_the_bound() {
     let ensemble = start_unsynced(1);
     let node = with_clock_off_by(&ensemble, 0);
     let follows_clock = |lock| token(&node, lock, 1) < real_env().unwrap().wall_micros();
+    token(&with_clock_off_by(&ensemble, 30), "slightly-fast", 1);
     assert!(follows_clock("a") && follows_clock("b"));
 
     ensemble.put("#redlock:top", &format!("{:016}", FencingToken::MAX)).unwrap();
@@ -172,20 +165,12 @@ fn processes_share_the_lease_of_counters_that_are_far_ahead() {
 
     let is_long = |&lease: &_| ensemble.lease_lasts(lease).unwrap() > Some(86_400);
     assert_eq!(ensemble.leases().unwrap().into_iter().filter(is_long).count(), 1);
-}
 
-#[test]
-fn common_lease_that_is_too_short_is_not_used() {
-    const YEAR: i64 = 365 * 86_400;
-    let ensemble = start_unsynced(1);
-    token(&with_clock_off_by(&ensemble, YEAR), "elsewhere", 1);
-    token(&with_clock_off_by(&ensemble, 0), "a", 1);
-
-    // Another client has the same id for a shorter time, as if its clock were ahead.
+    // Another client has the same id for too short a time, as if its clock were ahead.
     let common = lease_of(&ensemble, "#redlock:aux:redlock:a");
     ensemble.revoke(common).unwrap();
     ensemble.ask("lease/grant", &format!(r#"{{"ID":"{common}","TTL":"3600"}}"#)).unwrap();
 
-    token(&with_clock_off_by(&ensemble, 0), "b", 1);
-    assert!(kept(&ensemble, "b") > YEAR.cast_unsigned());
+    token(&with_clock_off_by(&ensemble, 0), "d", 1);
+    assert!(kept(&ensemble, "d") > YEAR);
 }

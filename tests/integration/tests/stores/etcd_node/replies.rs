@@ -185,7 +185,7 @@ fn permission_change_fails_no_request() {
 
 #[test]
 fn failed_read_of_the_remaining_time_shortens_no_lock() {
-    let ensemble = start_unsynced(1);
+    let [ensemble, lagging] = start_with_equal_ids();
     let holder = start(config(&ensemble));
     assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
 
@@ -195,7 +195,13 @@ fn failed_read_of_the_remaining_time_shortens_no_lock() {
     let error = "etcdserver: too many requests";
     relay.refuses("LeaseTimeToLive", error);
 
-    let replies = [extend(&other, "a", 1, 60_000), acquire(&other, "a", 1, 60_000)];
+    // This one asks a leader that does not know the lease yet.
+    let diverting = Relay::to(ensemble.member(0).address());
+    diverting.divert("LeaseTimeToLive", lagging.member(0).address());
+    let misled = asking_at(&[&diverting.address]);
+
+    let replies =
+        [extend(&other, "a", 1, 60_000), acquire(&other, "a", 1, 60_000), extend(&misled, "a", 1, 60_000)];
     let remaining = look(&holder, "a").remaining.unwrap();
     assert!(remaining > millis(300_000), "shortened to {remaining:?}");
     for reply in replies {
@@ -206,19 +212,4 @@ fn failed_read_of_the_remaining_time_shortens_no_lock() {
     relay.be_honest();
     assert!(is_granted(&extend(&other, "a", 1, 60_000)));
     assert!(look(&holder, "a").remaining.unwrap() > millis(300_000));
-}
-
-#[test]
-fn leader_that_denies_the_lease_shortens_no_lock() {
-    let [ensemble, lagging] = start_with_equal_ids();
-    let holder = start(config(&ensemble));
-    assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
-
-    let relay = Relay::to(ensemble.member(0).address());
-    relay.divert("LeaseTimeToLive", lagging.member(0).address());
-    let reply = extend(&asking_at(&[&relay.address]), "a", 1, 60_000);
-
-    let remaining = look(&holder, "a").remaining.unwrap();
-    assert!(remaining > millis(300_000), "shortened to {remaining:?}");
-    assert_eq!(reply.unwrap_err().effect, Effect::None);
 }

@@ -28,7 +28,10 @@ fn deleted_directory_loses_the_lock_at_renewal() {
     for (loss, lose) in LOSSES {
         let directory = Directory::new();
         let (first, waiting) = (directory.node(), directory.node());
-        let before = token(&first, "a", 1, 60_000);
+        let mut request = acquisition("a", 1, 60_000);
+        // The hint puts this token ahead of the clock.
+        request.fence = Some(Fence::new(u64::MAX, 1, Duration::ZERO));
+        let before = counter(block_on(Arc::clone(&first).acquire(request)));
         assert!(is_granted(&extend(&first, "a", 1, 60_000)));
         lose(&directory);
         // Neither new clients nor those that had the directory open find the old lock.
@@ -39,19 +42,6 @@ fn deleted_directory_loses_the_lock_at_renewal() {
         assert!(!release(&first, "a", 1).unwrap().was_held, "{loss}");
         assert!(is_granted(&extend(&waiting, "a", 2, 60_000)), "{loss}");
     }
-}
-
-#[test]
-fn tokens_rise_after_the_directory_is_deleted() {
-    let directory = Directory::new();
-    let ask = |hint, number| {
-        let mut request = acquisition("a", number, 60_000);
-        request.fence = Some(Fence::new(hint, 1, Duration::ZERO));
-        counter(block_on(directory.node().acquire(request)))
-    };
-    let before = ask(u64::MAX, 1);
-    fs::remove_dir_all(directory.path()).unwrap();
-    assert!(ask(0, 2) > before);
 }
 
 #[test]

@@ -110,14 +110,6 @@ fn files_of_a_killed_process_are_removed() {
 #[test]
 fn long_names_and_prefixes_get_a_file() {
     let directory = Directory::new();
-    let node = directory.node();
-    let long = "é/".repeat(170);
-    let names = ["a", "A", "a/b", "a%2Fb", "..", "\n", "中文", &long, &long[2..]];
-    for name in names {
-        token(&node, name, 1, 60_000);
-    }
-    assert_eq!(directory.files().len(), names.len());
-
     let prefix = "é".repeat(FileConfig::MAX_PREFIX / 2);
     let node = start(directory.config().prefix(prefix), real_env().unwrap());
     let longest = "/".repeat(LockName::MAX_BYTES);

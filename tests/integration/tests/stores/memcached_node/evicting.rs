@@ -43,6 +43,15 @@ fn evicted_lock_gets_no_second_owner() {
 
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Unsupported, Effect::None), "{error}");
     refusal(extend(&node, "a", 1, 600_000), RefusalReason::Missing);
+
+    // A restart with the advised flags ends the refusal.
+    let (_, advice) = error.detail.split_once("restart it with ").unwrap();
+    let (flags, _) = advice.split_once(',').unwrap();
+    server.kill();
+    let server = MemcachedServer::options().port(server.port()).args(flags.split(' ')).start().unwrap();
+
+    eventually("it grants again", || is_granted(&acquire(&node, "a", 1, 60_000)));
+    try_lock(client(&server));
 }
 
 #[test]
@@ -81,22 +90,6 @@ fn running_and_new_clients_give_the_same_advice() {
     let error = block_on(running.lock("job").acquire()).unwrap_err();
     assert!(format!("{error:#}").contains(&finding.to_string()), "{error:#}");
     assert!(block_on(running.readiness()).needs_people());
-}
-
-#[test]
-fn restart_with_the_advised_flags_ends_the_refusal() {
-    let server = small_server();
-    let node = probe(config(&server)).unwrap();
-    overfill(&server);
-    let error = acquire(&node, "a", 1, 60_000).unwrap_err();
-    let (_, advice) = error.detail.split_once("restart it with ").unwrap();
-    let (flags, _) = advice.split_once(',').unwrap();
-
-    server.kill();
-    let server = MemcachedServer::options().port(server.port()).args(flags.split(' ')).start().unwrap();
-
-    eventually("it grants again", || is_granted(&acquire(&node, "a", 1, 60_000)));
-    try_lock(client(&server));
 }
 
 #[test]

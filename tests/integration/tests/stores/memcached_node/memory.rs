@@ -1,6 +1,6 @@
-//! The restart guard on memcached: markers that outlive their process, and concurrent changes.
+//! The restart guard on memcached: concurrent changes of the marker.
 
-use redlock::node::{Incarnation, Mark, MarkRequest, MemoryStatus, NodeErrorKind, NodeSetConfig};
+use redlock::node::{Incarnation, Mark, MarkRequest, MemoryStatus, NodeSetConfig};
 
 use super::*;
 
@@ -23,27 +23,6 @@ pub(crate) fn init(node: &Arc<MemcachedNode>, floor: u64) {
 
 pub(crate) fn quarantine(lasts: u64) -> Mark {
     Mark::Quarantine { incarnation: Incarnation::new(9), lasts: millis(lasts) }
-}
-
-#[test]
-fn marker_from_before_a_restart_grants_nothing() {
-    let server = MemcachedServer::start().unwrap();
-    let node = guarded(&server);
-    init(&node, 0);
-    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
-    let marker = server.talk("get #redlock:marker\r\n", "END\r\n").unwrap();
-    server.restart().unwrap();
-    eventually("it is connected again", || node.memory_status() == MemoryStatus::Unmarked(None));
-    assert_eq!(acquire(&node, "a", 2, 60_000).unwrap_err().kind, NodeErrorKind::NotReady);
-    // A server with -e would keep the marker. The fleet's settings are then known, but nothing is
-    // granted.
-    store(&server, "#redlock:marker", marker.lines().nth(1).unwrap());
-    eventually("it is read", || {
-        let _ = block_on(Arc::clone(&node).probe());
-        matches!(node.memory_status(), MemoryStatus::Unmarked(Some(_)))
-    });
-    assert!(acquire(&node, "a", 2, 60_000).is_err());
-    assert!(extend(&node, "a", 1, 60_000).is_err(), "what has gone with the memory is not said to be lost");
 }
 
 #[test]

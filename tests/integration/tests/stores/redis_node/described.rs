@@ -29,17 +29,6 @@ fn shown(node: &Arc<RedisNode>) -> Option<String> {
 }
 
 #[test]
-fn description_is_stored_in_the_counter_key() {
-    let (server, node) = server();
-    let counter = acquire(&node, 1, u64::MAX, said("web-3 812 5 nightly run"));
-    assert_eq!(say(&server, &["GET", COUNTER]), format!("{counter} 01010101 web-3 812 5 nightly run"));
-    assert_eq!(say(&server, &["GET", "redlock:a"]), "01".repeat(20), "for other clients nothing is new");
-    let raised = extend(&node, 1, counter + 7, said("web-3 812 5 nearly done"));
-    assert_eq!(say(&server, &["GET", COUNTER]), format!("{raised} 01010101 web-3 812 5 nearly done"));
-    assert_eq!(server.keys().unwrap(), [COUNTER, "redlock:a"]);
-}
-
-#[test]
 fn description_does_not_affect_the_counter() {
     let (server, node) = server();
     let stored = || say(&server, &["GET", COUNTER]);
@@ -72,6 +61,8 @@ fn description_does_not_affect_the_counter() {
     store(&format!("{} x", FencingToken::MAX - 1));
     assert_eq!(acquire(&node, 1, 0, said("the last")), FencingToken::MAX);
     assert_eq!(stored(), format!("{} 01010101 the last", FencingToken::MAX));
+    assert_eq!(say(&server, &["GET", "redlock:a"]), "01".repeat(20), "for other clients nothing is new");
+    assert_eq!(server.keys().unwrap(), [COUNTER, "redlock:a"]);
 }
 
 #[test]

@@ -29,14 +29,6 @@ fn node_reconnects_to_a_restarted_server() {
 }
 
 #[test]
-fn closed_connection_is_reopened() {
-    let (server, node) = server();
-    assert_eq!(say(&server, &["CLIENT", "KILL", "TYPE", "normal"]), "1");
-    eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
-    eventually("one connection is left", || connections(&server).len() == 1);
-}
-
-#[test]
 fn dead_connection_is_replaced_despite_a_long_ttl() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);

@@ -55,23 +55,18 @@ impl Recorded {
 }
 
 #[test]
-fn second_client_finds_the_scripts_loaded() {
+fn later_connections_find_the_scripts_loaded() {
     let server = RedisServer::start().unwrap();
-    assert_eq!(Recorded::start(&server).next_set_up().round_trips, 2);
+    let running = Recorded::start(&server);
+    assert_eq!(running.next_set_up().round_trips, 2);
+
+    say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
+    assert_eq!(running.next_set_up().round_trips, 2);
+    eventually("one connection is left", || connections(&server).len() == 1);
 
     // Every new client loads `echo.lua`.
     let second = Recorded::start(&server).next_set_up();
     assert_eq!((second.round_trips, second.loaded.len()), (2, 1));
-}
-
-#[test]
-fn reconnecting_client_finds_the_scripts_loaded() {
-    let server = RedisServer::start().unwrap();
-    let running = Recorded::start(&server);
-    running.next_set_up();
-
-    say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
-    assert_eq!(running.next_set_up().round_trips, 2);
 }
 
 #[test]

@@ -10,8 +10,7 @@ use super::together::{crowd, together};
 use super::*;
 
 on_every_redis!(
-    denied_script_command_shows_the_acl_rule,
-    denied_keys_show_the_acl_rule,
+    denied_command_or_key_shows_the_acl_rule,
     wrong_key_type_is_a_permanent_error,
     missing_replicas_fail_every_vote,
     a_new_server_whose_marker_cannot_be_written_says_why,
@@ -27,23 +26,16 @@ fn errors(node: &Arc<RedisNode>, lock: &str) -> Vec<NodeError> {
     [alone].into_iter().chain(in_a_batch).collect()
 }
 
-fn denied_script_command_shows_the_acl_rule(redis: RedisKind) {
-    let server = redis.options().start().unwrap();
-    let node = connected(config(&server));
-    server.command(&["ACL", "SETUSER", "locker", "-set"]).unwrap();
-    for error in errors(&node, "a") {
-        assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::None), "{error}");
-        assert!(error.to_string().contains(" +set "), "{error}");
-    }
-}
+fn denied_command_or_key_shows_the_acl_rule(redis: RedisKind) {
+    for (change, missing) in [(&["-set"][..], " +set "), (&["resetkeys", "~#redlock:*"], "~redlock:*")] {
+        let server = redis.options().start().unwrap();
+        let node = connected(config(&server));
+        server.command(&[&["ACL", "SETUSER", "locker"], change].concat()).unwrap();
 
-fn denied_keys_show_the_acl_rule(redis: RedisKind) {
-    let server = redis.options().start().unwrap();
-    let node = connected(config(&server));
-    server.command(&["ACL", "SETUSER", "locker", "resetkeys", "~#redlock:*"]).unwrap();
-    for error in errors(&node, "a") {
-        assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::None), "{error}");
-        assert!(error.to_string().contains("~redlock:*"), "{error}");
+        for error in errors(&node, "a") {
+            assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::None), "{error}");
+            assert!(error.to_string().contains(missing), "{error}");
+        }
     }
 }
 
@@ -53,10 +45,19 @@ fn wrong_key_type_is_a_permanent_error(redis: RedisKind) {
     // Error codes in a lock's name must not cause a reconnect.
     let lock = "READONLY: OOM";
     server.command(&["RPUSH", &format!("redlock:{lock}"), "x"]).unwrap();
-    for error in errors(&node, lock) {
+
+    let other_operations = [
+        extend(&node, lock, 1, 1_000).unwrap_err(),
+        release(&node, lock, 1).unwrap_err(),
+        block_on(Arc::clone(&node).inspect(name(lock))).unwrap_err(),
+    ];
+    for error in errors(&node, lock).into_iter().chain(other_operations) {
         assert_eq!((error.kind, error.effect), (NodeErrorKind::WrongType, Effect::None), "{error}");
         assert!(!error.kind.is_transient());
     }
+
+    assert_eq!(say(&server, &["LPOP", &format!("redlock:{lock}")]), "x");
+    assert!(is_granted(&acquire(&node, "b", 1, 1_000)), "the connection is as good as before");
 }
 
 fn missing_replicas_fail_every_vote(redis: RedisKind) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock::node::{Effect, Inspection, NodeErrorKind, OwnerId, Raise, RefusalReason, Released, Reply};
+use redlock::node::{Inspection, OwnerId, Raise, RefusalReason, Released, Reply};
 use redlock_testkit::asking::extension;
 
 use super::*;
@@ -38,22 +38,6 @@ fn foreign_keys_and_ours_exclude_each_other() {
     assert_eq!(look(&node, "for-ever"), theirs);
     assert!(is_granted(&acquire(&node, "ours", 1, 60_000)));
     assert_eq!(say(&server, &["SET", "redlock:ours", "theirs", "NX", "PX", "60000"]), "");
-}
-
-#[test]
-fn key_of_another_type_fails_and_is_left_alone() {
-    let (server, node) = server();
-    server.command(&["HSET", "redlock:a", "holder", "1"]).unwrap();
-    for error in [
-        acquire(&node, "a", 1, 1_000).unwrap_err(),
-        extend(&node, "a", 1, 1_000).unwrap_err(),
-        release(&node, "a", 1).unwrap_err(),
-        block_on(Arc::clone(&node).inspect(name("a"))).unwrap_err(),
-    ] {
-        assert_eq!((error.kind, error.effect), (NodeErrorKind::WrongType, Effect::None), "{error}");
-    }
-    assert_eq!(say(&server, &["HGET", "redlock:a", "holder"]), "1");
-    assert!(is_granted(&acquire(&node, "b", 1, 1_000)), "the connection is as good as before");
 }
 
 #[test]

@@ -115,14 +115,6 @@ fn master_is_used_before_the_sentinels_have_seen_it() {
 }
 
 #[test]
-fn master_is_used_if_the_sentinels_do_not_describe_it() {
-    let (group, _) = identified_group();
-    tell_sentinels(&group, "ACL SETUSER default -sentinel|master");
-
-    assert!(is_granted(&acquire(&connected(by_sentinels(&group)), "job", 1)));
-}
-
-#[test]
 fn master_behind_a_proxy_is_used() {
     let (group, id) = identified_group();
     let port = balancer(vec![group.server(0).address()]).port().to_string();

@@ -68,10 +68,6 @@ fn members_without_a_name_are_found_at_their_ip_addresses() {
     }
 }
 
-fn promote_replica(cluster: &RedisCluster) {
-    cluster.replica().unwrap().command(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
-}
-
 #[test]
 fn when_a_master_dies_its_replica_is_found() {
     let cluster = steady_cluster(RedisCluster::start_with_replica(3).unwrap());
@@ -81,6 +77,9 @@ fn when_a_master_dies_its_replica_is_found() {
     assert!(is_granted(&acquire(&node, lock, 1)));
     assert!(release(&node, lock, 1).unwrap().was_held);
 
+    cluster.master(0).pause().unwrap();
+    let mut unanswered = Arc::clone(&node).acquire(acquisition(lock, 2, 300_000));
+    assert!((&mut unanswered).now_or_never().is_none());
     cluster.master(0).kill();
     let error = acquire(&node, lock, 1).unwrap_err();
     let expected = [NodeErrorKind::Unreachable, NodeErrorKind::Disconnected];
@@ -92,9 +91,9 @@ fn when_a_master_dies_its_replica_is_found() {
         block_on(Arc::clone(&node).probe()).is_err_and(|error| error.to_string().contains(&name))
     });
 
-    promote_replica(&cluster);
-    acquire_eventually(&node, lock, 1);
     let replica = cluster.replica().unwrap();
+    replica.command(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
+    acquire_eventually(&node, lock, 1);
     assert_eq!(replica.lock_keys().unwrap(), [format!("redlock:{lock}")]);
     eventually("all masters are connected", || {
         block_on(Arc::clone(&node).probe()).is_ok_and(|identity| identity.instance != before.instance)
@@ -102,6 +101,12 @@ fn when_a_master_dies_its_replica_is_found() {
 
     assert!(release(&node, lock, 1).unwrap().was_held);
     assert!(replica.lock_keys().unwrap().is_empty());
+
+    // One master's reply cannot settle a request that was sent to another.
+    let is_settled = |deadline| release_behind(&node, lock, 2, Some(deadline)).unwrap().settled;
+    assert!(!is_settled(from_now(120_000)));
+    let soon = from_now(50);
+    eventually("the deadline has passed", || is_settled(soon));
 }
 
 fn each_master_has_one_connection_until_the_drop(cluster: &RedisCluster) {
@@ -132,26 +137,6 @@ fn a_user_with_the_documented_rights_can_lock(cluster: &RedisCluster) {
     for lock in names(cluster) {
         block_on(block_on(locks.lock(&lock).acquire()).unwrap().release()).unwrap();
     }
-}
-
-/// One master's reply cannot settle a request that was sent to another.
-#[test]
-fn successor_does_not_settle_requests_to_a_dead_master() {
-    let cluster = steady_cluster(RedisCluster::start_with_replica(3).unwrap());
-    let node = connected(of_cluster(&cluster));
-    let lock = &names(&cluster)[0];
-    cluster.master(0).pause().unwrap();
-    let mut reply = Arc::clone(&node).acquire(acquisition(lock, 1, 300_000));
-    assert!((&mut reply).now_or_never().is_none());
-    cluster.master(0).kill();
-    promote_replica(&cluster);
-    // `None` without an answer.
-    let is_settled = |deadline| Some(release_behind(&node, lock, 1, Some(deadline)).ok()?.settled);
-    let later = from_now(120_000);
-    eventually("its successor answers", || is_settled(later).is_some());
-    assert_eq!(is_settled(later), Some(false));
-    let soon = from_now(50);
-    eventually("the deadline has passed", || is_settled(soon) == Some(true));
 }
 
 #[test]

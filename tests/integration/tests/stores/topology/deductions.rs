@@ -3,7 +3,7 @@
 
 use std::net::Ipv4Addr;
 
-use futures::future::join3;
+use futures::future::{join, join_all};
 use redlock::Instant;
 use redlock_testkit::network::{Network, SentinelGroup};
 
@@ -85,16 +85,24 @@ fn isolated_master_grants_only_what_its_proof_covers() {
 fn calls_that_rely_on_the_whole_time_still_need_a_new_proof() {
     let group = slow_sentinels();
     let locks = with_longest_ttl(by_sentinels(&group));
+
+    // A user's wrapper around such a node could build its own grant, and so lose the deduction.
+    let node = start(by_sentinels(&group).restart_guard(true));
+    let with_own_node = block_on(patient().node(node).ttl(LONG).max_ttl(LONG).init()).unwrap();
+    drop(block_on(with_own_node.lock("before").acquire()).unwrap());
+
     let held = block_on(locks.lock("held").acquire()).unwrap();
     isolate(&group, LONG);
 
-    let kept = locks.lock("kept").hold_at_least(LONG);
-    let limited = locks.lock("limited").renew_at_most(Duration::ZERO);
-    let (kept, limited, extended) = block_on(join3(kept.try_acquire(), limited.try_acquire(), held.extend()));
+    let attempts = join_all([
+        locks.lock("kept").hold_at_least(LONG).try_acquire(),
+        locks.lock("limited").renew_at_most(Duration::ZERO).try_acquire(),
+        with_own_node.lock("after").try_acquire(),
+    ]);
+    let (attempts, extended) = block_on(join(attempts, held.extend()));
 
-    for error in
-        [kept.unwrap_err().to_string(), limited.unwrap_err().to_string(), extended.unwrap_err().to_string()]
-    {
+    let errors = attempts.into_iter().map(|attempt| attempt.unwrap_err().to_string());
+    for error in errors.chain([extended.unwrap_err().to_string()]) {
         assert!(error.contains("may have been replaced"), "{error}");
     }
 }
@@ -114,19 +122,6 @@ fn renewal_on_an_isolated_master_gains_only_what_its_proof_covers() {
     eventually("the lock is renewed", || guard.valid_until() > first_end);
 
     assert!(guard.valid_until() < successor_grants_at);
-}
-
-/// A user's wrapper could build its own grant, and so lose the deduction.
-#[test]
-fn node_that_the_program_has_started_still_needs_a_new_proof() {
-    let group = slow_sentinels();
-    let node = start(by_sentinels(&group).restart_guard(true));
-    let locks = block_on(patient().node(node).ttl(LONG).max_ttl(LONG).init()).unwrap();
-    drop(block_on(locks.lock("before").acquire()).unwrap());
-    isolate(&group, LONG);
-
-    let error = block_on(locks.lock("after").try_acquire()).unwrap_err().to_string();
-    assert!(error.contains("may have been replaced"), "{error}");
 }
 
 /// A renewal waits for the replica for longer than its leeway, and only then needs a new proof.

@@ -128,16 +128,21 @@ fn dropped_replica_beside_a_hung_sentinel_fails_no_grant() {
 }
 
 #[test]
-fn wait_has_a_connection_of_its_own() {
+fn client_keeps_only_the_connections_that_it_needs() {
     let group = slow_sentinels();
     let master = group.server(0);
+    let sentinels = [0, 1, 2].map(|index| group.sentinel(index));
     add_locker(master);
-    let node = holder(by_sentinels(&group).login("locker", "pw"));
+    sentinels.into_iter().for_each(add_locker);
+
+    let config = by_sentinels(&group).login("locker", "pw");
+    let node = holder(config.sentinel_username("locker").sentinel_password("pw"));
     assert_eq!(connections(master), 1);
+    eventually("none stays open to a sentinel", || sentinels.map(connections) == [0; 3]);
 
     group.server(1).pause().unwrap();
     assert_renews(&node);
-    eventually("the second connection is open", || connections(master) == 2);
+    eventually("WAIT has a connection of its own", || connections(master) == 2);
 
     drop(node);
     eventually("both are closed", || connections(master) == 0);

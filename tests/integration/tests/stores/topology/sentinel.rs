@@ -107,22 +107,6 @@ fn idle_connection_closes_when_the_master_changes() {
 }
 
 #[test]
-fn no_connection_is_left_to_master_or_sentinels() {
-    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
-    let watchers = [0, 1, 2].map(|index| sentinels.sentinel(index));
-    watchers.iter().for_each(|sentinel| add_locker(sentinel));
-    add_locker(sentinels.server(0));
-    let config = by_sentinels(&sentinels).username("locker").password("pw");
-    let node = connected(config.sentinel_username("locker").sentinel_password("pw"));
-    assert_eq!(connections(sentinels.server(0)), 1);
-    eventually("sentinels are not stayed with", || {
-        watchers.iter().all(|sentinel| connections(sentinel) == 0)
-    });
-    drop(node);
-    eventually("it is closed", || connections(sentinels.server(0)) == 0);
-}
-
-#[test]
 fn repeated_query_logs_in_once() {
     let sentinel = RedisServer::options().arg("--requirepass", "pw").start().unwrap();
     let (proxy, requests) = (HostileServer::before(&sentinel), Arc::new(Mutex::new(Vec::new())));
@@ -166,46 +150,28 @@ fn servers_and_sentinels_may_each_have_a_password() {
     }
 }
 
-/// Kills the master, and takes the steps of a failover.
-fn replace_master(sentinels: &RedisSentinels) {
-    sentinels.server(0).kill();
-    sentinels.server(1).promote().unwrap();
-    (0..3).for_each(|index| rename(sentinels, index, sentinels.server(1)));
-}
-
-fn is_replicated(sentinels: &RedisSentinels) -> bool {
-    sentinels.servers().all(|server| server.lock_keys().unwrap() == ["redlock:a"])
-}
-
 #[test]
-fn a_lock_that_was_replicated_outlives_its_master() {
+fn only_a_replicated_lock_outlives_its_master() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
-    let locks = locks(by_sentinels(&sentinels));
-    let guard = block_on(locks.lock("a").acquire()).unwrap();
-    eventually("the replicas know it", || is_replicated(&sentinels));
-    replace_master(&sentinels);
-    eventually("its successor extends it", || block_on(guard.extend()).is_ok());
-    assert!(guard.is_valid());
-    assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_none());
-    block_on(guard.release()).unwrap();
-    eventually("no key is left", || {
-        sentinels.master().is_some_and(|master| master.lock_keys().is_ok_and(|keys| keys.is_empty()))
-    });
-}
-
-#[test]
-fn failover_loses_an_unreplicated_lock_and_notifies_the_holder() {
-    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
+    let successor = sentinels.server(1);
     let [holder, other] = [(); 2].map(|()| locks(by_sentinels(&sentinels)));
-    let guard = block_on(holder.lock("a").acquire()).unwrap();
-    eventually("the replicas know it", || is_replicated(&sentinels));
+    let [kept, lost] = ["kept", "lost"].map(|name| block_on(holder.lock(name).acquire()).unwrap());
+    eventually("both are replicated", || successor.lock_keys().unwrap().len() == 2);
+
     // Imitate a lock that was not replicated before the master died.
-    for replica in sentinels.servers().skip(1) {
-        replica.command(&["CONFIG", "SET", "replica-read-only", "no"]).unwrap();
-        replica.command(&["DEL", "redlock:a"]).unwrap();
-    }
-    replace_master(&sentinels);
-    let next = block_on(other.lock("a").acquire()).unwrap();
-    assert!(next.fencing_token().unwrap() > guard.fencing_token().unwrap(), "the resource can tell");
-    eventually("the holder is told", || block_on(guard.extend()).is_err() && !guard.is_valid());
+    successor.command(&["CONFIG", "SET", "replica-read-only", "no"]).unwrap();
+    successor.command(&["DEL", "redlock:lost"]).unwrap();
+    sentinels.server(0).kill();
+    successor.promote().unwrap();
+    (0..3).for_each(|index| rename(&sentinels, index, successor));
+
+    let next = block_on(other.lock("lost").acquire()).unwrap();
+    assert!(next.fencing_token().unwrap() > lost.fencing_token().unwrap(), "the resource can tell");
+    eventually("the holder is told", || block_on(lost.extend()).is_err() && !lost.is_valid());
+
+    eventually("the successor extends the other lock", || block_on(kept.extend()).is_ok());
+    assert!(kept.is_valid());
+    assert!(block_on(holder.lock("kept").try_acquire()).unwrap().is_none());
+    block_on(kept.release()).unwrap();
+    eventually("its key is gone", || successor.lock_keys().unwrap() == ["redlock:lost"]);
 }

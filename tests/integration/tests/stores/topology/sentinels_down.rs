@@ -5,18 +5,14 @@ use redlock::BuildError;
 use super::*;
 
 #[test]
-fn one_sentinel_that_answers_is_enough() {
-    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
-    sentinels.sentinel(0).kill();
-    sentinels.sentinel(1).pause().unwrap();
-    assert!(is_granted(&acquire(&connected(by_sentinels(&sentinels)), "a", 1)));
-}
-
-#[test]
-fn unreachable_sentinels_are_listed_and_retried() {
+fn new_client_needs_one_sentinel_that_answers() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
-    (0..3).for_each(|index| sentinels.sentinel(index).kill());
+    sentinels.sentinel(0).kill();
+    sentinels.sentinel(1).pause().unwrap();
+    assert!(is_granted(&acquire(&connected(by_sentinels(&sentinels)), "first", 1)));
+
+    (1..3).for_each(|index| sentinels.sentinel(index).kill());
     let error = probe(by_sentinels(&sentinels)).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Unreachable, Effect::None), "{error}");
     let text = error.to_string();

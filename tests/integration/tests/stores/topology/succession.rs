@@ -32,6 +32,16 @@ pub(super) fn kill_replicas(group: &RedisSentinels, count: usize) {
     await_replicas(group.server(0), 2 - count);
 }
 
+fn await_listed_replicas(group: &RedisSentinels, count: usize) {
+    poll_often(group);
+    for index in 0..3 {
+        eventually("the sentinel has updated its list", || {
+            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
+            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == count)
+        });
+    }
+}
+
 /// Each query has a connection of its own.
 pub(super) fn queries(sentinel: &RedisServer) -> u64 {
     let stats = info(sentinel, "stats");
@@ -57,17 +67,6 @@ fn replica_that_the_sentinels_list_by_another_address_counts() {
 }
 
 #[test]
-fn sentinels_are_enough_while_a_replica_is_dead() {
-    let group = slow_sentinels();
-    let locks = guarded(by_sentinels(&group));
-    kill_replicas(&group, 1);
-    assert_grants_and_renews(&locks);
-
-    kill_sentinels(&group, 1);
-    assert_grants_and_renews(&guarded(by_sentinels(&group)));
-}
-
-#[test]
 fn sentinel_that_names_the_master_by_another_address_counts() {
     let group = slow_sentinels();
     let odd = group.sentinel(2);
@@ -82,6 +81,7 @@ fn sentinel_that_names_the_master_by_another_address_counts() {
     kill_replicas(&group, 1);
     kill_sentinels(&group, 1);
     assert_grants_and_renews(&locks);
+    assert_grants_and_renews(&guarded(by_sentinels(&group)));
 }
 
 #[test]
@@ -100,14 +100,8 @@ fn proof_does_not_wait_for_a_sentinel_that_hangs() {
 #[test]
 fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
     let group = slow_sentinels();
-    poll_often(&group);
     group.server(1).command(&["CONFIG", "SET", "replica-announced", "no"]).unwrap();
-    eventually("the sentinels hide the replica", || {
-        (0..3).all(|index| {
-            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
-            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == 1)
-        })
-    });
+    await_listed_replicas(&group, 1);
     kill_replicas(&group, 1);
 
     let locks = guarded(by_sentinels(&group));
@@ -121,15 +115,9 @@ fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
 #[test]
 fn backup_that_the_sentinels_remember_keeps_the_proof_by_replicas() {
     let group = slow_sentinels();
-    poll_often(&group);
     let mut backup = TcpStream::connect(group.server(0).address()).unwrap();
     backup.write_all(b"SYNC\r\n").unwrap();
-    eventually("the sentinels list the backup", || {
-        (0..3).all(|index| {
-            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
-            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == 3)
-        })
-    });
+    await_listed_replicas(&group, 3);
     drop(backup);
 
     let locks = guarded(by_sentinels(&group));
@@ -246,22 +234,6 @@ fn new_client_asks_the_servers_how_long_the_replicas_have_been_attached() {
         let locks = block_on(builder.clone().build()).unwrap();
         block_on(locks.lock("job").wait_at_most(TTL / 2).acquire()).is_ok()
     });
-}
-
-#[test]
-fn promotion_is_recognised_after_the_statistics_were_reset() {
-    let group = slow_sentinels();
-    let node = connected(by_sentinels(&group));
-    let promoted = group.server(1);
-    assert!(is_granted(&acquire(&node, "a", 1)));
-    eventually("it is replicated", || promoted.lock_keys().unwrap() == ["redlock:a"]);
-
-    promoted.promote().unwrap();
-    promoted.command(&["CONFIG", "RESETSTAT"]).unwrap();
-    await_replicas(group.server(0), 1);
-
-    let error = acquire(&connected(by_sentinels(&group)), "b", 2).unwrap_err();
-    assert!(error.detail.contains("was promoted"), "{error}");
 }
 
 #[test]

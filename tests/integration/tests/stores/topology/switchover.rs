@@ -52,6 +52,11 @@ fn old_master_grants_nothing_until_the_sentinels_switch() {
     assert_failover(extend(&holder, "a", 1, TTL), new);
     assert_failover(acquire(&idle, "b", 2), new);
     assert_failover(acquire(&connected(by_sentinels(&group)), "c", 3), new);
+
+    // Without its statistics, the promoted replica resembles a server that has never replicated.
+    new.command(&["CONFIG", "RESETSTAT"]).unwrap();
+    assert_failover(acquire(&connected(by_sentinels(&group)), "after-reset", 4), new);
+
     (0..3).for_each(|index| rename(&group, index, new));
     eventually("the holder follows", || is_granted(&extend(&holder, "a", 1, TTL)));
     acquire_eventually(&idle, "d", 2);
