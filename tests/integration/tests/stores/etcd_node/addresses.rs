@@ -2,9 +2,9 @@
 
 use redlock::env::Env as _;
 use redlock::node::{NodeErrorKind, Reply};
-use redlock::preflight::{Report, Severity};
+use redlock::preflight::Severity;
 use redlock::testing::servers::free_port;
-use redlock::{BuildError, Locks, LocksBuilder};
+use redlock::{BuildError, Locks};
 use redlock_testkit::asking::acquisition;
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::network::{Direction, Proxy};
@@ -12,7 +12,7 @@ use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{LONG, fake_server};
 
 use super::grpc_proxy::GrpcProxy;
-use super::relay::{Answer, Relay};
+use super::relay::Relay;
 use super::*;
 
 fn address(server: &EtcdEnsemble) -> String {
@@ -27,15 +27,15 @@ fn build(addresses: &[String]) -> Result<Locks, BuildError> {
     block_on(patient().nodes([url(addresses)]).build())
 }
 
-/// The report of `redlock doctor`.
-fn diagnose(builder: &LocksBuilder) -> Report {
-    let nodes = block_on(builder.look()).unwrap();
-    block_on(builder.preflight(&nodes)).unwrap()
-}
-
 /// Puts another server at the address of a gateway.
 fn replace(gateway: &Proxy, server: &EtcdEnsemble) {
     gateway.lead_to(&address(server));
+    gateway.reset();
+}
+
+/// Closes the connections of a gateway, and each new one.
+fn shut(gateway: &Proxy) {
+    gateway.lead_to(&fake_server(drop).to_string());
     gateway.reset();
 }
 
@@ -72,6 +72,10 @@ fn assert_is_left_out(node: &Arc<EtcdNode>, stray: &str) {
 fn independent_servers_are_refused_with_a_remedy_that_works() {
     let [first, twin] = start_with_equal_ids();
     let other = start_unsynced(1);
+    let doctor_objects_to_one_name = |addresses: [&str; 2]| {
+        let report = diagnose(&patient().nodes(["etcd://node.test"]).env(Resolver::new(&addresses)));
+        report.of(Severity::Error).any(|error| error.to_string().contains("different etcd clusters"))
+    };
 
     for second in [&twin, &other] {
         let addresses = [address(&first), address(second)];
@@ -83,7 +87,11 @@ fn independent_servers_are_refused_with_a_remedy_that_works() {
 
         assert_eq!(acquire(&node_at(&addresses), "a", 1, 60_000).unwrap_err().kind, NodeErrorKind::Foreign);
         assert_eq!(diagnose(&patient().nodes([url(&addresses)])).worst(), Severity::Error);
+        assert!(doctor_objects_to_one_name([&addresses[0], &addresses[1]]));
     }
+
+    let gateway = gateways(&[address(&first)]);
+    assert!(!doctor_objects_to_one_name([&address(&first), &gateway.proxy(0, 0).reached_at()]));
 
     let locks = build(&[address(&first)]).unwrap();
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
@@ -110,11 +118,7 @@ fn stray_that_is_first_and_fastest_is_left_out() {
         assert!(report.absent_members()[0].detail.contains("remove that address"), "{report}");
 
         // An outage of the majority must not promote it.
-        let closing_server = fake_server(drop).to_string();
-        for gateway in network.proxies() {
-            gateway.lead_to(&closing_server);
-            gateway.reset();
-        }
+        network.proxies().for_each(shut);
         for _ in 0..5 {
             let vote = acquire(&node, "held", 2, 60_000);
             if vote.is_ok() {
@@ -169,19 +173,26 @@ fn reinstalled_member_is_left_out_until_it_rejoins() {
 
     replace(network.proxy(0, 0), &founder);
     eventually("all addresses serve again", is_complete);
+
+    // With two addresses, it is refused even while the other member is down.
+    let node = node_at(&addresses[..2]);
+    block_on(Arc::clone(&node).examine()).unwrap();
+    shut(network.proxy(0, 1));
+    replace(network.proxy(0, 0), &reinstalled);
+    eventually("the conflict is found", || {
+        acquire(&node, "held", 2, 60_000).is_err_and(|error| error.kind == NodeErrorKind::Foreign)
+    });
 }
 
 #[test]
 fn client_that_knew_the_founder_alone_fails_over_to_a_later_member() {
     // The reinstalled member replies as the founder did before the cluster grew.
     let [_founder, second, alone] = start_grown_cluster();
-    let closing_server = fake_server(drop).to_string();
-    let network = gateways(&[address(&alone), closing_server.clone()]);
+    let network = gateways(&[address(&alone), fake_server(drop).to_string()]);
     let node = node_at(&network.reached_at(0));
     lock_once(&node, "a", 1);
 
-    network.proxy(0, 0).lead_to(&closing_server);
-    network.proxy(0, 0).reset();
+    shut(network.proxy(0, 0));
     eventually("the founder is gone", || acquire(&node, "b", 1, 60_000).is_err());
     replace(network.proxy(0, 1), &second);
     assert_finds_holder(&node);
@@ -204,12 +215,11 @@ fn reply_of_another_cluster_on_an_open_connection_does_not_count() {
     block_on(Arc::clone(&node).examine()).unwrap();
 
     // Only the first address can serve the next request.
-    let overloaded = Answer { to: "", error: "etcdserver: too many requests", carried_out: false };
-    relays[1..].iter().for_each(|relay| relay.answers(Some(overloaded)));
+    relays[1..].iter().for_each(|relay| relay.refuses("", "etcdserver: too many requests"));
     relays[0].divert("", address(&stray));
     acquire(&node, "held", 2, 60_000).unwrap_err();
 
-    relays.iter().for_each(|relay| relay.answers(None));
+    relays.iter().for_each(|relay| relay.be_honest());
     assert_finds_holder(&node);
     assert_is_left_out(&node, &relays[0].address);
 }
@@ -272,11 +282,7 @@ fn gateways_and_proxies_to_one_member_are_one_cluster() {
     let server = start_unsynced(1);
     let proxies = [(); 2].map(|()| GrpcProxy::to(&server));
     let denying = Relay::to(address(&server));
-    denying.answers(Some(Answer {
-        to: "MemberList",
-        error: "etcdserver: permission denied",
-        carried_out: false,
-    }));
+    denying.refuses("MemberList", "etcdserver: permission denied");
 
     for addresses in
         [proxies.each_ref().map(|proxy| proxy.address.clone()), [denying.address.clone(), address(&server)]]
@@ -311,42 +317,9 @@ fn correct_list_waits_for_no_hanging_member_and_needs_no_lease() {
 }
 
 #[test]
-fn doctor_finds_one_name_for_several_clusters() {
-    let [first, twin] = start_with_equal_ids();
-    let other = start_unsynced(1);
-    let gateway = gateways(&[address(&first)]);
-
-    for (second, is_one) in
-        [(address(&twin), false), (address(&other), false), (gateway.proxy(0, 0).reached_at(), true)]
-    {
-        let resolver = Resolver::new(&[&address(&first), &second]);
-        let report = diagnose(&patient().nodes(["etcd://node.test"]).env(resolver));
-
-        let is_reported =
-            report.of(Severity::Error).any(|error| error.to_string().contains("different etcd clusters"));
-        assert_eq!(is_reported, !is_one, "{report}");
-    }
-}
-
-#[test]
 fn emptied_etcd_gets_a_quarantine_although_it_keeps_its_id() {
     let [old, new] = start_with_equal_ids();
     crate::emptied::assert_waits_after_replacement("etcd", address(&old), &address(&new));
-}
-
-#[test]
-fn reinstalled_member_is_refused_while_the_other_is_down() {
-    let [founder, second, reinstalled] = start_grown_cluster();
-    let network = gateways(&[address(&founder), address(&second)]);
-    let node = node_at(&network.reached_at(0));
-    block_on(Arc::clone(&node).examine()).unwrap();
-
-    network.proxy(0, 1).lead_to(&fake_server(drop).to_string());
-    network.proxy(0, 1).reset();
-    replace(network.proxy(0, 0), &reinstalled);
-    eventually("the conflict is found", || {
-        acquire(&node, "held", 2, 60_000).is_err_and(|error| error.kind == NodeErrorKind::Foreign)
-    });
 }
 
 #[test]

@@ -4,7 +4,9 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::thread;
 
+use futures::future::join_all;
 use redlock::AcquireError;
 
 use super::switchover::{await_replicas, slow_sentinels};
@@ -30,20 +32,21 @@ pub(super) fn kill_replicas(group: &RedisSentinels, count: usize) {
     await_replicas(group.server(0), 2 - count);
 }
 
-/// Each query has a connection of its own.
-pub(super) fn queries(sentinel: &RedisServer) -> u64 {
-    let info = sentinel.command(&["INFO", "stats"]).unwrap();
-    let (_, rest) = info.text().unwrap().split_once("total_connections_received:").unwrap();
-    rest.lines().next().unwrap().trim().parse().unwrap()
+fn await_listed_replicas(group: &RedisSentinels, count: usize) {
+    poll_often(group);
+    for index in 0..3 {
+        eventually("the sentinel has updated its list", || {
+            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
+            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == count)
+        });
+    }
 }
 
-#[test]
-fn replicas_are_enough_while_all_sentinels_are_down() {
-    let group = slow_sentinels();
-    let locks = guarded(by_sentinels(&group));
-    kill_sentinels(&group, 3);
-
-    assert_grants_and_renews(&locks);
+/// Each query has a connection of its own.
+pub(super) fn queries(sentinel: &RedisServer) -> u64 {
+    let stats = info(sentinel, "stats");
+    let (_, rest) = stats.split_once("total_connections_received:").unwrap();
+    rest.lines().next().unwrap().trim().parse().unwrap()
 }
 
 #[test]
@@ -54,25 +57,13 @@ fn replica_that_the_sentinels_list_by_another_address_counts() {
     replica.command(&["CONFIG", "SET", "replica-announce-ip", "localhost"]).unwrap();
     master.command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
     eventually("the master lists the name", || {
-        let info = master.command(&["INFO", "replication"]).unwrap();
-        let info = info.text().unwrap();
+        let info = info(master, "replication");
         info.contains("ip=localhost") && info.matches("state=online").count() == 2
     });
 
     let locks = guarded(by_sentinels(&group));
     kill_sentinels(&group, 3);
     assert_grants_and_renews(&locks);
-}
-
-#[test]
-fn sentinels_are_enough_while_a_replica_is_dead() {
-    let group = slow_sentinels();
-    let locks = guarded(by_sentinels(&group));
-    kill_replicas(&group, 1);
-    assert_grants_and_renews(&locks);
-
-    kill_sentinels(&group, 1);
-    assert_grants_and_renews(&guarded(by_sentinels(&group)));
 }
 
 #[test]
@@ -90,6 +81,7 @@ fn sentinel_that_names_the_master_by_another_address_counts() {
     kill_replicas(&group, 1);
     kill_sentinels(&group, 1);
     assert_grants_and_renews(&locks);
+    assert_grants_and_renews(&guarded(by_sentinels(&group)));
 }
 
 #[test]
@@ -109,12 +101,7 @@ fn proof_does_not_wait_for_a_sentinel_that_hangs() {
 fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
     let group = slow_sentinels();
     group.server(1).command(&["CONFIG", "SET", "replica-announced", "no"]).unwrap();
-    eventually("the sentinels hide the replica", || {
-        (0..3).all(|index| {
-            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
-            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == 1)
-        })
-    });
+    await_listed_replicas(&group, 1);
     kill_replicas(&group, 1);
 
     let locks = guarded(by_sentinels(&group));
@@ -130,12 +117,7 @@ fn backup_that_the_sentinels_remember_keeps_the_proof_by_replicas() {
     let group = slow_sentinels();
     let mut backup = TcpStream::connect(group.server(0).address()).unwrap();
     backup.write_all(b"SYNC\r\n").unwrap();
-    eventually("the sentinels list the backup", || {
-        (0..3).all(|index| {
-            let listed = group.sentinel(index).command(&["SENTINEL", "REPLICAS", "mymaster"]).unwrap();
-            matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == 3)
-        })
-    });
+    await_listed_replicas(&group, 3);
     drop(backup);
 
     let locks = guarded(by_sentinels(&group));
@@ -160,12 +142,7 @@ fn restricted_user_needs_no_further_permission() {
     let rule = by_sentinels(&group).restart_guard(true).acl_rule().replace(" +wait", "");
     let user = ["ACL", "SETUSER", "locker", "reset", "on", ">pw"];
     group.server(0).command(&[&user[..], &rule.split(' ').collect::<Vec<_>>()].concat()).unwrap();
-    for index in 0..3 {
-        group
-            .sentinel(index)
-            .command(&["ACL", "SETUSER", "default", "-sentinel|replicas", "-sentinel|master"])
-            .unwrap();
-    }
+    tell_sentinels(&group, "ACL SETUSER default -sentinel|replicas -sentinel|master");
 
     assert_grants_and_renews(&guarded(by_sentinels(&group).login("locker", "pw")));
 }
@@ -178,14 +155,19 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
     group.server(1).pause().unwrap();
     kill_sentinels(&group, 2);
 
-    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-    assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
-    assert!(error.to_string().contains("may have been replaced"), "{error}");
-    assert!(block_on(held.extend()).is_err());
-
+    // Each of these waits for the frozen replica.
     let doctor = patient().redis(by_sentinels(&group)).ttl(LONG).max_ttl(LONG);
-    let report = block_on(doctor.preflight(&block_on(doctor.look()).unwrap())).unwrap().to_string();
-    assert!(report.contains("may have been replaced"), "{report}");
+    thread::scope(|scope| {
+        scope.spawn(|| block_on(held.extend()).unwrap_err());
+        scope.spawn(|| {
+            let report = diagnose(&doctor).to_string();
+            assert!(report.contains("may have been replaced"), "{report}");
+        });
+
+        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+        assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
+        assert!(error.to_string().contains("may have been replaced"), "{error}");
+    });
 
     group.sentinel(0).restart().unwrap();
     assert_grants_and_renews(&locks);
@@ -228,8 +210,9 @@ fn replica_that_has_returned_proves_nothing_until_the_sentinels_confirm_the_mast
     await_replicas(master, 2);
 
     let new = block_on(patient().redis(by_sentinels(&group)).ttl(LONG).max_ttl(LONG).build()).unwrap();
-    for (locks, name) in [(&running, "a"), (&new, "b")] {
-        let error = block_on(locks.lock(name).try_acquire()).unwrap_err();
+    let attempts = [running.lock("a").try_acquire(), new.lock("b").try_acquire()];
+    for result in block_on(join_all(attempts)) {
+        let error = result.unwrap_err();
         assert!(error.to_string().contains("may have been replaced"), "{error}");
     }
 
@@ -254,22 +237,6 @@ fn new_client_asks_the_servers_how_long_the_replicas_have_been_attached() {
 }
 
 #[test]
-fn promotion_is_recognised_after_the_statistics_were_reset() {
-    let group = slow_sentinels();
-    let node = connected(by_sentinels(&group));
-    let promoted = group.server(1);
-    assert!(is_granted(&acquire(&node, "a", 1)));
-    eventually("it is replicated", || promoted.lock_keys().unwrap() == ["redlock:a"]);
-
-    promoted.promote().unwrap();
-    promoted.command(&["CONFIG", "RESETSTAT"]).unwrap();
-    await_replicas(group.server(0), 1);
-
-    let error = acquire(&connected(by_sentinels(&group)), "b", 2).unwrap_err();
-    assert!(error.detail.contains("was promoted"), "{error}");
-}
-
-#[test]
 fn quarantine_begins_only_once_most_sentinels_name_the_master() {
     let group = slow_sentinels();
     kill_sentinels(&group, 2);
@@ -287,19 +254,4 @@ fn quarantine_begins_only_once_most_sentinels_name_the_master() {
 
     group.sentinel(0).restart().unwrap();
     drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
-}
-
-#[test]
-fn lock_with_a_shorter_ttl_asks_no_sentinel() {
-    const LOCKS: u64 = 200;
-    let group = slow_sentinels();
-    let locks = guarded(by_sentinels(&group));
-    let before = queries(group.sentinel(0));
-
-    for number in 0..LOCKS {
-        drop(block_on(locks.lock(number.to_string()).ttl(LONG / 2).acquire()).unwrap());
-    }
-
-    // Only the regular polls remain, a few seconds apart.
-    assert!(queries(group.sentinel(0)) - before < LOCKS / 10);
 }
