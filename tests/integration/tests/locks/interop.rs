@@ -4,7 +4,7 @@
 //! The Python libraries are installed from PyPI by the first run, into a directory under `target`.
 //! That takes Python 3.10 or later with `venv`, and the network.
 //!
-//! `REDLOCK_INTEROP_TIMES=10 cargo nextest run -p redlock-integration --all-features --test locks --run-ignored all interop::contention`
+//! `REDLOCK_INTEROP_TIMES=10 ./run-tests --all --test locks interop::contention`
 //! takes ten times as many turns.
 //!
 //! # Known faults of the tested versions

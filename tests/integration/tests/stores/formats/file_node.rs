@@ -1,6 +1,6 @@
 //! The files of each format, in a new directory.
 //!
-//! `run-tests` skips the inner modules by their names where namespaces are not permitted.
+//! The profile `no-namespaces` leaves out the inner modules, so keep their names.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
