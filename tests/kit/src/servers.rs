@@ -1,6 +1,7 @@
 //! One adapter for the servers of every store. It starts them, names them in a configuration, and
 //! injects their faults.
 
+mod sentinel;
 mod server;
 mod start;
 
@@ -16,6 +17,7 @@ use redlock::testing::servers::{
 use tempfile::TempDir;
 
 use crate::support::LIMIT;
+pub use sentinel::{configure_sentinels, sentinels};
 pub use server::Server;
 pub use start::{Options, directory_on_disk};
 
@@ -74,6 +76,7 @@ impl Layout {
 }
 
 /// A running store. Dropping it kills its servers, and removes their files.
+#[derive(Debug)]
 pub enum Servers {
     Redis(RedisFleet),
     Sentinel(RedisSentinels),
@@ -142,13 +145,13 @@ impl Servers {
         self.members().into_iter().try_for_each(Server::erase)
     }
 
-    /// Kills all members, starts them again, and waits until they serve. Only an ensemble keeps its
-    /// data.
+    /// Kills all members, starts them again, and waits until they serve. Only an ensemble, and Redis
+    /// with an AOF, keep their data.
     pub fn restart(&self) -> Result<()> {
         self.kill_all();
 
         // A master may have written a snapshot for its replicas.
-        self.redis_masters().into_iter().try_for_each(Server::erase)?;
+        self.redis_masters().into_iter().try_for_each(server::remove_snapshot)?;
 
         self.members().into_iter().try_for_each(Server::launch)?;
         self.wait_until_ready()
@@ -168,23 +171,13 @@ impl Servers {
     /// no command for that.
     pub fn flush(&self) -> Result<()> {
         match self {
-            Self::Redis(_) | Self::Sentinel(_) | Self::Cluster(_) => {
-                for master in self.redis_masters() {
-                    master.command(&["FLUSHALL"])?;
-                }
-            }
-            Self::Memcached(servers) => {
-                for server in servers {
-                    server.talk("flush_all\r\n", "OK\r\n")?;
-                }
-            }
-            Self::Directory(parent) => fs::remove_dir_all(lock_directory(parent))?,
+            Self::Directory(parent) => Ok(fs::remove_dir_all(lock_directory(parent))?),
             Self::Etcd(_) | Self::ZooKeeper(_) => {
                 self.erase_all()?;
-                self.restart()?;
+                self.restart()
             }
+            _ => self.members().into_iter().try_for_each(Server::flush),
         }
-        Ok(())
     }
 }
 

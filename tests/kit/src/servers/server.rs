@@ -1,15 +1,20 @@
 //! The control of one server process, whatever its store.
 
 use std::fs;
+use std::io;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use redlock::testing::servers::{EtcdMember, MemcachedServer, RedisServer, ZooKeeperMember};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::wait_until;
+use crate::support::poll;
 
 /// The time limit for a ZooKeeper member to accept requests.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time from SIGTERM to SIGKILL, as in Docker.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub trait Server {
     fn address(&self) -> String;
@@ -29,6 +34,22 @@ pub trait Server {
     fn stop(&self) -> Result<()> {
         self.kill();
         Ok(())
+    }
+
+    /// Stops the process as a service manager does. The leader of etcd first passes its leadership
+    /// on, and Redis saves no snapshot.
+    fn terminate(&self) -> Result<()> {
+        let pid = self.pid().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+        kill_process(pid.context("the server is not running")?, Signal::TERM)?;
+
+        poll(STOP_TIMEOUT, || self.is_running(), |is_running| !is_running);
+        self.kill();
+        Ok(())
+    }
+
+    /// Removes all data of a running server.
+    fn flush(&self) -> Result<()> {
+        bail!("a member of an ensemble cannot be flushed")
     }
 
     /// Kills the process and removes its data, as in a container without a volume. A member of an
@@ -83,15 +104,18 @@ impl Server for RedisServer {
         wait_until("the server had shut down", || !self.is_running())
     }
 
-    /// Leaves an AOF, and the configuration of a Cluster.
+    fn flush(&self) -> Result<()> {
+        Ok(self.command(&["FLUSHALL"]).map(drop)?)
+    }
+
+    /// Leaves the configuration of a Cluster.
     fn erase(&self) -> Result<()> {
         self.kill();
 
-        let snapshot = self.directory().join("dump.rdb");
-        if snapshot.exists() {
-            fs::remove_file(snapshot)?;
-        }
-        Ok(())
+        // Before Redis 7, the AOF is a single file.
+        ignore_missing(fs::remove_file(self.directory().join("appendonly.aof")))?;
+        ignore_missing(fs::remove_dir_all(self.directory().join("appendonlydir")))?;
+        remove_snapshot(self)
     }
 
     fn launch(&self) -> Result<()> {
@@ -101,6 +125,10 @@ impl Server for RedisServer {
 
 impl Server for MemcachedServer {
     delegate_process_control!();
+
+    fn flush(&self) -> Result<()> {
+        Ok(self.talk("flush_all\r\n", "OK\r\n").map(drop)?)
+    }
 
     fn erase(&self) -> Result<()> {
         self.stop()
@@ -140,6 +168,17 @@ impl Server for ZooKeeperMember {
 
     fn wait_until_ready(&self) -> Result<()> {
         Ok(self.wait_until_ready(READY_TIMEOUT)?)
+    }
+}
+
+pub(super) fn remove_snapshot(server: &RedisServer) -> Result<()> {
+    ignore_missing(fs::remove_file(server.directory().join("dump.rdb")))
+}
+
+fn ignore_missing(removal: io::Result<()>) -> Result<()> {
+    match removal {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result.context("cannot remove its files"),
     }
 }
 

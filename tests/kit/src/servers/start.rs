@@ -30,6 +30,10 @@ pub struct Options {
     pub flushes_writes: bool,
     /// Whether etcd holds its elections as version 3.5 does by default. They then take 1 to 2 s.
     pub has_default_elections: bool,
+    /// Whether memcached runs without `-M`, as it does by default.
+    pub may_evict: bool,
+    /// Whether each Redis or memcached server has a wall clock that can be set.
+    pub has_own_clocks: bool,
     /// The number of connections that each member accepts from clients. etcd has no such setting.
     pub connection_limit: Option<usize>,
     /// ZooKeeper's `maxSessionTimeout`.
@@ -44,6 +48,8 @@ impl Default for Options {
             is_steady: true,
             flushes_writes: false,
             has_default_elections: false,
+            may_evict: false,
+            has_own_clocks: false,
             connection_limit: None,
             longest_session: Duration::from_secs(60),
         }
@@ -53,15 +59,26 @@ impl Default for Options {
 impl Options {
     /// Starts the servers, and waits until they serve.
     pub fn start(self, layout: Layout) -> Result<Servers> {
+        let size = match layout {
+            Layout::ThreeRedis | Layout::ThreeMemcached => 3,
+            Layout::Etcd | Layout::ZooKeeper => self.ensemble_size,
+            _ => 1,
+        };
+        self.start_with_size(layout, size)
+    }
+
+    /// Like [`start`](Self::start), with any number of independent servers, or of members of an
+    /// ensemble. Sentinel, a Cluster and a directory ignore the size.
+    pub fn start_with_size(self, layout: Layout, size: usize) -> Result<Servers> {
         let servers = match layout {
-            Layout::ThreeRedis => Servers::Redis(RedisFleet::start_with(3, &self.redis())?),
-            Layout::OneRedis => Servers::Redis(RedisFleet::start_with(1, &self.redis())?),
+            Layout::ThreeRedis | Layout::OneRedis => {
+                Servers::Redis(RedisFleet::start_with(size, &self.redis())?)
+            }
             Layout::Sentinel => Servers::Sentinel(self.start_sentinels()?),
             Layout::Cluster => Servers::Cluster(Box::new(self.start_cluster()?)),
-            Layout::ThreeMemcached => Servers::Memcached(self.start_memcached(3)?),
-            Layout::OneMemcached => Servers::Memcached(self.start_memcached(1)?),
-            Layout::Etcd => Servers::Etcd(Box::new(self.start_etcd()?)),
-            Layout::ZooKeeper => Servers::ZooKeeper(self.start_zookeeper()?),
+            Layout::ThreeMemcached | Layout::OneMemcached => Servers::Memcached(self.start_memcached(size)?),
+            Layout::Etcd => Servers::Etcd(Box::new(self.start_etcd(size)?)),
+            Layout::ZooKeeper => Servers::ZooKeeper(self.start_zookeeper(size)?),
             Layout::Directory => Servers::Directory(directory_on_disk()?),
         };
 
@@ -74,8 +91,15 @@ impl Options {
     }
 
     fn redis(self) -> RedisOptions {
-        let options = RedisServer::options();
-        if self.flushes_writes { options.persistent() } else { options }
+        let mut options = RedisServer::options();
+        if self.flushes_writes {
+            // `trustAof` needs both.
+            options = options.persistent().arg("--aof-load-truncated", "no");
+        }
+        if self.has_own_clocks {
+            options = options.clock_shim(crate::clock_shim());
+        }
+        options
     }
 
     fn start_sentinels(self) -> Result<RedisSentinels> {
@@ -94,14 +118,20 @@ impl Options {
     }
 
     fn start_memcached(self, count: usize) -> Result<Vec<MemcachedServer>> {
-        let mut options = MemcachedServer::options().arg("-M");
+        let mut options = MemcachedServer::options();
+        if !self.may_evict {
+            options = options.arg("-M");
+        }
+        if self.has_own_clocks {
+            options = options.clock_shim(crate::clock_shim());
+        }
         if let Some(limit) = self.connection_limit {
             options = options.arg(format!("--conn-limit={}", limit + MEMCACHED_DESCRIPTORS));
         }
         (0..count).map(|_| Ok(options.start()?)).collect()
     }
 
-    fn start_etcd(self) -> Result<EtcdEnsemble> {
+    fn start_etcd(self, size: usize) -> Result<EtcdEnsemble> {
         let mut options = EtcdEnsemble::options();
         if !self.flushes_writes {
             options = options.args(["--unsafe-no-fsync"]);
@@ -115,10 +145,10 @@ impl Options {
         if self.has_default_elections || self.flushes_writes {
             options = options.args(["--heartbeat-interval=100", "--election-timeout=1000"]);
         }
-        Ok(options.start(self.ensemble_size)?)
+        Ok(options.start(size)?)
     }
 
-    fn start_zookeeper(self) -> Result<ZooKeeperEnsemble> {
+    fn start_zookeeper(self, size: usize) -> Result<ZooKeeperEnsemble> {
         let mut options = ZooKeeperEnsemble::options().longest_session(self.longest_session);
         if self.is_steady {
             // A follower may lag for the usual 10 s, although the ticks are short.
@@ -130,7 +160,7 @@ impl Options {
         if let Some(limit) = self.connection_limit {
             options = options.setting("maxClientCnxns", &limit.to_string());
         }
-        Ok(options.start(self.ensemble_size)?)
+        Ok(options.start(size)?)
     }
 }
 

@@ -4,6 +4,7 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisCluster, RedisFleet, RedisSentinels, RedisServer};
 
 use super::eventually;
+use crate::servers::configure_sentinels;
 
 /// Servers whose user may lock under this prefix.
 pub fn start_for_prefix(count: usize, prefix: &str) -> RedisFleet {
@@ -30,10 +31,7 @@ pub fn steady_cluster(cluster: RedisCluster) -> RedisCluster {
 
 /// Keeps the sentinels from taking a stall for a failure.
 pub fn steady_sentinels(group: RedisSentinels) -> RedisSentinels {
-    let command = ["SENTINEL", "SET", RedisSentinels::MASTER_NAME, "down-after-milliseconds", "3600000"];
-    for index in 0..group.sentinel_addresses().len() {
-        group.sentinel(index).command(&command).unwrap();
-    }
+    configure_sentinels(&group, "down-after-milliseconds", "3600000").unwrap();
     group
 }
 
