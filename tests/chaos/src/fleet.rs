@@ -5,30 +5,23 @@
 
 mod backup;
 mod client;
+mod control;
 #[cfg(feature = "docker")]
 pub mod docker;
 mod error;
-mod etcd;
-mod file;
-mod members;
-mod memcached;
 mod open;
 mod process;
 mod sentinel;
+mod store;
 mod text;
 mod urls;
-mod zookeeper;
 
 pub use client::ask;
 pub use error::FleetError;
-pub use etcd::EtcdFleet;
-pub use file::FileFleet;
-pub use memcached::MemcachedFleet;
 pub use open::{KINDS, nodes_by_default, open};
 pub use process::ProcessFleet;
 pub use sentinel::SentinelFleet;
 pub use urls::UrlFleet;
-pub use zookeeper::ZooKeeperFleet;
 
 use std::fmt;
 use std::io;
@@ -95,6 +88,14 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         self.actions().iter().any(|supported| discriminant(supported) == discriminant(&action))
     }
 
+    /// Fails unless the fleet supports this action.
+    fn require(&self, action: Action) -> Result<(), FleetError> {
+        if !self.can(action) {
+            return Err(FleetError::Unsupported { fleet: self.kind(), action });
+        }
+        Ok(())
+    }
+
     /// Performs an action, and waits for its effect. A node that was started accepts commands then.
     fn act(&self, _node: usize, action: Action) -> Result<(), FleetError> {
         Err(FleetError::Unsupported { fleet: self.kind(), action })
@@ -105,14 +106,12 @@ pub trait Fleet: Send + Sync + fmt::Debug {
 
     /// Waits until the ensemble has a leader, and returns it.
     fn leader(&self) -> Result<usize, FleetError> {
-        let detail = format!("in a fleet of kind `{}` none leads the others", self.kind());
-        Err(text::failure("the nodes", &detail))
+        Err(no_leader(self.kind()))
     }
 
     /// Deletes all locks without notifying their holders.
     fn end_locks(&self) -> Result<(), FleetError> {
-        let detail = format!("in a fleet of kind `{}` locks are ended by their holders", self.kind());
-        Err(text::failure("the nodes", &detail))
+        Err(no_revocation(self.kind()))
     }
 
     /// Sends a command with all permissions. Only Redis servers that the tool has started support
@@ -123,6 +122,14 @@ pub trait Fleet: Send + Sync + fmt::Debug {
             detail: format!("nodes of a {} fleet take no commands of an operator's", self.kind()),
         })
     }
+}
+
+fn no_leader(kind: &str) -> FleetError {
+    text::failure("the nodes", &format!("in a fleet of kind `{kind}` none leads the others"))
+}
+
+fn no_revocation(kind: &str) -> FleetError {
+    text::failure("the nodes", &format!("in a fleet of kind `{kind}` locks are ended by their holders"))
 }
 
 /// Starts a proxy on `host` for each client and node. A store without a network gets none.

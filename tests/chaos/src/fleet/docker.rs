@@ -39,7 +39,6 @@ pub struct DockerFleet {
     docker: Docker,
     plan: Arc<Plan>,
     nodes: Vec<DockerNode>,
-    prefix: String,
     program: String,
     // This field must be dropped after the containers.
     _watchdog: Option<Watchdog>,
@@ -57,30 +56,18 @@ impl DockerFleet {
     /// Uses the image of `docker-compose.yml` if it exists or can be pulled.
     /// Otherwise builds one from the local server.
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
-        Self::start_for_prefix(nodes, RedisConfig::DEFAULT_PREFIX)
-    }
-
-    /// Starts the containers with a user who may access only keys with this prefix.
-    pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
         if nodes == 0 {
             return Err(fleet_failure("there are none; expected one at least".to_owned()));
         }
 
         let docker = connect_to_engine()?;
         call_engine(container::remove_abandoned(docker.clone())).map_err(fleet_failure)?;
-        let plan = Arc::new(new_plan(&docker, prefix).map_err(fleet_failure)?);
+        let plan = Arc::new(new_plan(&docker).map_err(fleet_failure)?);
         let watchdog = Watchdog::start(&plan.fleet);
 
         // An error drops and removes the containers that have already started.
         let nodes = (0..nodes).map(|_| DockerNode::start(&docker, &plan)).collect::<Result<Vec<_>, _>>()?;
-        let mut fleet = Self {
-            docker,
-            plan,
-            nodes,
-            prefix: prefix.to_owned(),
-            program: String::new(),
-            _watchdog: watchdog,
-        };
+        let mut fleet = Self { docker, plan, nodes, program: String::new(), _watchdog: watchdog };
 
         for node in &fleet.nodes {
             fleet.wait_until_ready(node)?;
@@ -168,7 +155,7 @@ impl Fleet for DockerFleet {
         let password = &self.plan.locker;
         let addresses = reached_at.iter().take(self.nodes.len());
         let urls: Vec<_> = addresses.map(|address| format!("redis://locker:{password}@{address}")).collect();
-        text::config(&urls, &self.prefix)
+        text::config(&urls, RedisConfig::DEFAULT_PREFIX)
     }
 
     fn actions(&self) -> Vec<Action> {
@@ -177,12 +164,7 @@ impl Fleet for DockerFleet {
     }
 
     fn act(&self, node: usize, action: Action) -> Result<(), FleetError> {
-        let node = text::pick(self, &self.nodes, node)?;
-        if !self.can(action) {
-            return Err(FleetError::Unsupported { fleet: self.kind(), action });
-        }
-
-        self.perform(node, action)
+        self.perform(text::pick(self, &self.nodes, node)?, action)
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
@@ -277,12 +259,12 @@ fn call_engine<T: Send + 'static>(
     wait(request)?
 }
 
-fn new_plan(docker: &Docker, prefix: &str) -> Result<Plan, String> {
+fn new_plan(docker: &Docker) -> Result<Plan, String> {
     Ok(Plan {
         image: call_engine(image::find_or_build(docker.clone()))?,
         admin: new_password()?,
         locker: new_password()?,
-        rights: super::process::rights(prefix),
+        rights: super::process::rights(),
         // A unique label, which is not secret.
         fleet: new_password()?,
     })

@@ -1,9 +1,9 @@
 //! Opens the fleet that `--fleet` names.
 
-use super::{
-    EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, ProcessFleet, SentinelFleet, UrlFleet,
-    ZooKeeperFleet,
-};
+use redlock_testkit::servers::Layout;
+
+use super::store::StoreFleet;
+use super::{Fleet, FleetError, ProcessFleet, SentinelFleet, UrlFleet};
 use crate::value::items;
 
 /// The kinds of fleets that the tool can start, each with its default number of nodes.
@@ -31,10 +31,10 @@ pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
         #[cfg(not(feature = "docker"))]
         "docker" => Err(FleetError::NotBuilt { feature: "docker", hint: ", or use --fleet process" }),
         "sentinel" => Ok(Box::new(SentinelFleet::start(nodes)?)),
-        "memcached" => Ok(Box::new(MemcachedFleet::start(nodes)?)),
-        "etcd" => Ok(Box::new(EtcdFleet::start(nodes)?)),
-        "zookeeper" => Ok(Box::new(ZooKeeperFleet::start(nodes)?)),
-        "file" => Ok(Box::new(FileFleet::start(nodes)?)),
+        "memcached" => Ok(Box::new(StoreFleet::start(Layout::ThreeMemcached, nodes)?)),
+        "etcd" => Ok(Box::new(StoreFleet::start(Layout::Etcd, nodes)?)),
+        "zookeeper" => Ok(Box::new(StoreFleet::start(Layout::ZooKeeper, nodes)?)),
+        "file" => Ok(Box::new(StoreFleet::start(Layout::Directory, nodes)?)),
         urls if urls.contains("://") => {
             let urls = items(urls).map(str::to_owned);
             Ok(Box::new(UrlFleet::with_prefix(urls.collect(), UrlFleet::PREFIX)?))

@@ -3,7 +3,6 @@
 mod sampler;
 mod written;
 
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,12 +17,12 @@ use redlock::testing::servers::{
 
 use self::sampler::Sampler;
 use self::written::AofSamples;
-use super::text::{FILL, FREE, STILL_RUNNING, failure, server_failure};
-use super::{Action, CLOCK_STEPS, Fleet, FleetError, ask, backup, text};
+use super::text::{failure, server_failure};
+use super::{Action, CLOCK_STEPS, Fleet, FleetError, ask, control, text};
 
 /// The time for which a replica misses writes before a promotion without [`Action::Lag`].
 pub(super) const LAG: Duration = Duration::from_millis(300);
-pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Local `redis-server` or `valkey-server` processes.
 ///
@@ -33,7 +32,6 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ProcessFleet {
     nodes: Vec<ProcessNode>,
     addresses: Vec<String>,
-    prefix: String,
     program: String,
     actions: Vec<Action>,
     // Dropping the sampler stops its thread.
@@ -54,17 +52,12 @@ struct ProcessNode {
 impl ProcessFleet {
     /// Starts the servers. Clients may lock under the library's default prefix.
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
-        Self::start_for_prefix(nodes, RedisConfig::DEFAULT_PREFIX)
-    }
-
-    /// Starts the servers with a user who may access only keys with this prefix.
-    pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
         if !redis_is_installed() {
             return Err(FleetError::NoRedis);
         }
 
         let shim = redlock_testkit::try_clock_shim();
-        let mut options = options(prefix);
+        let mut options = options();
         if let Some(shim) = shim {
             options = options.clock_shim(shim);
         }
@@ -84,7 +77,6 @@ impl ProcessFleet {
         Ok(Self {
             nodes,
             addresses,
-            prefix: prefix.to_owned(),
             program: text::program(&info),
             actions: actions(&info, shim),
             _sampler: sampler,
@@ -115,7 +107,7 @@ impl Fleet for ProcessFleet {
             urls.push(text::redirected(&node.server().url(), address));
         }
 
-        text::config(&urls, &self.prefix)
+        text::config(&urls, RedisConfig::DEFAULT_PREFIX)
     }
 
     fn actions(&self) -> Vec<Action> {
@@ -123,26 +115,18 @@ impl Fleet for ProcessFleet {
     }
 
     fn act(&self, node: usize, action: Action) -> Result<(), FleetError> {
-        let node = text::pick(self, &self.nodes, node)?;
-        if !self.can(action) {
-            return Err(FleetError::Unsupported { fleet: self.kind(), action });
-        }
-
-        node.act(action)
+        self.require(action)?;
+        text::pick(self, &self.nodes, node)?.act(action)
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
-        let server = text::pick(self, &self.nodes, node)?.server();
-        let mut keys = server.lock_keys().map_err(|error| server_failure(&server.address(), error))?;
-        keys.retain(|key| text::is_lock_key(key, prefix));
-        Ok(keys)
+        lock_keys(&text::pick(self, &self.nodes, node)?.server(), prefix)
     }
 
     fn command(&self, node: usize, command: &[&str]) -> Result<Value, FleetError> {
         // Uses only the address, because an action may hold the server's mutex.
         let address = text::pick(self, &self.addresses, node)?;
-        ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT)
-            .map_err(|detail| failure(address, &detail))
+        command_at(address, command)
     }
 }
 
@@ -180,23 +164,7 @@ impl ProcessNode {
         }
 
         let result = match action {
-            Action::Kill => {
-                server.kill();
-                Ok(())
-            }
-            Action::Start if server.is_running() => Ok(()),
-            Action::Start => return self.start(&server, |_| Ok(())),
-            Action::StartEmpty if server.is_running() => {
-                return Err(failure(&address, STILL_RUNNING));
-            }
-            Action::StartEmpty => return self.start(&server, |_| remove_files(server.directory())),
-            Action::LosePower => {
-                server.kill();
-                return self.start(&server, |written| written.lose(Instant::now()));
-            }
-            Action::Pause => server.pause(),
-            Action::Resume => server.resume(),
-            Action::Flush => server.command(&["FLUSHALL"]).map(drop),
+            Action::LosePower => return self.lose_power(&server),
             Action::Lag => self.lag(&server),
             Action::Promote => return self.promote(&mut server, lagging),
             Action::Attach => self.attach(&server),
@@ -204,16 +172,12 @@ impl ProcessNode {
                 drop(self.replica().take());
                 Ok(())
             }
-            Action::BackUp => {
-                return backup::take(&address, None).map_err(|detail| failure(&address, &detail));
-            }
-            Action::Fill => server.command(&FILL).map(drop),
-            Action::Free => server.command(&FREE).map(drop),
             Action::ClockForward(by) => server.step_clock(ClockStep::Forward(by)),
             Action::ClockBack(by) => server.step_clock(ClockStep::Back(by)),
             Action::ClockRight => server.set_clock(SystemTime::now()),
             Action::ClockRate(ppm) => server.slew_clock(ppm),
-            Action::SwitchOver => return Err(FleetError::Unsupported { fleet: "process", action }),
+            _ if control::launches(&*server, action) => return self.launch(&server, action),
+            _ => return control::act_on_redis(&server, action),
         };
         result.map_err(|error| server_failure(&address, error))
     }
@@ -230,17 +194,18 @@ impl ProcessNode {
         Ok(())
     }
 
-    /// Prepares the files of a dead node, and starts it.
-    fn start(
-        &self,
-        server: &RedisServer,
-        prepare_files: impl FnOnce(&mut AofSamples) -> io::Result<()>,
-    ) -> Result<(), FleetError> {
-        let address = server.address();
-        let mut written = self.written();
-        prepare_files(&mut written).map_err(|error| io_failure(&address, "change its files", &error))?;
+    fn lose_power(&self, server: &RedisServer) -> Result<(), FleetError> {
+        server.kill();
 
-        server.restart().map_err(|error| server_failure(&address, error))?;
+        let truncated = self.written().lose(Instant::now());
+        truncated.map_err(|error| io_failure(&server.address(), "change its files", &error))?;
+        self.launch(server, Action::Start)
+    }
+
+    /// Starts a dead node, and begins its samples again.
+    fn launch(&self, server: &RedisServer, action: Action) -> Result<(), FleetError> {
+        let mut written = self.written();
+        control::act(server, action)?;
         *written = first_sample(server)?;
         Ok(())
     }
@@ -285,14 +250,14 @@ fn start_lagging(server: &RedisServer) -> Result<RedisServer, ServerError> {
 }
 
 /// The permissions of the clients' user. Periodic jobs need `+scan`.
-pub(super) fn rights(prefix: &str) -> String {
-    RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule() + " +scan"
+pub(super) fn rights() -> String {
+    RedisConfig::new("localhost").restart_guard(true).acl_rule() + " +scan"
 }
 
-pub(super) fn options(prefix: &str) -> RedisOptions {
+pub(super) fn options() -> RedisOptions {
     RedisServer::options()
         .persistent()
-        .rights(rights(prefix))
+        .rights(rights())
         // With `everysec`, Redis buffers acknowledged writes during a sync, and a kill would lose
         // them.
         .arg("--appendfsync", "no")
@@ -333,18 +298,15 @@ fn first_sample(server: &RedisServer) -> Result<AofSamples, FleetError> {
         .map_err(|error| io_failure(&server.address(), "look at its log", &error))
 }
 
-/// Removes a server's AOF and RDB files.
-pub(super) fn remove_files(directory: &Path) -> io::Result<()> {
-    ignore_missing(fs::remove_dir_all(directory.join("appendonlydir")))?;
-    ignore_missing(fs::remove_file(directory.join("appendonly.aof")))?;
-    ignore_missing(fs::remove_file(directory.join("dump.rdb")))
+pub(super) fn lock_keys(server: &RedisServer, prefix: &str) -> Result<Vec<String>, FleetError> {
+    let mut keys = server.lock_keys().map_err(|error| server_failure(&server.address(), error))?;
+    keys.retain(|key| text::is_lock_key(key, prefix));
+    Ok(keys)
 }
 
-fn ignore_missing(removal: io::Result<()>) -> io::Result<()> {
-    match removal {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+/// Sends a command as the default user.
+pub(super) fn command_at(address: &str, command: &[&str]) -> Result<Value, FleetError> {
+    ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT).map_err(|detail| failure(address, &detail))
 }
 
 fn io_failure(node: &str, what: &str, error: &io::Error) -> FleetError {

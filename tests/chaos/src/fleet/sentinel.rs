@@ -5,7 +5,6 @@
 //! Only that action and [`Action::SwitchOver`] change the master.
 //! So neither another fault nor a busy machine causes a failover that the history does not show.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -13,13 +12,14 @@ use std::{mem, thread};
 
 use fred::types::Value;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{RedisSentinels, RedisServer, ServerError, redis_is_installed};
+use redlock::testing::servers::{RedisSentinels, RedisServer, redis_is_installed};
 use redlock_testkit::network::SentinelGroup;
+use redlock_testkit::servers::{configure_sentinels, sentinels};
 use redlock_testkit::support::poll;
 
-use super::process::{self, COMMAND_TIMEOUT, LAG};
-use super::text::{FILL, FREE, STILL_RUNNING, failure, server_failure};
-use super::{Action, Fleet, FleetError, ask, backup, text};
+use super::process::{self, LAG};
+use super::text::{failure, server_failure};
+use super::{Action, Fleet, FleetError, control, text};
 
 const NAME: &str = RedisSentinels::MASTER_NAME;
 /// `down-after-milliseconds` during a failover.
@@ -63,8 +63,8 @@ impl SentinelFleet {
             return Err(FleetError::NoRedis);
         }
 
-        let group = RedisSentinels::start_with(&process::options(RedisConfig::DEFAULT_PREFIX))
-            .map_err(|error| server_failure(NAME, error))?;
+        let group =
+            RedisSentinels::start_with(&process::options()).map_err(|error| server_failure(NAME, error))?;
         let program = text::program(&process::info(group.server(0))?);
         let fleet = Self {
             group,
@@ -75,7 +75,7 @@ impl SentinelFleet {
         fleet.set_down_after(NEVER)?;
 
         // Redis 6.2 lacks the command. Its failovers can take a second longer.
-        for sentinel in fleet.sentinel_servers() {
+        for sentinel in sentinels(&fleet.group) {
             let _ = sentinel.command(&TIMERS);
         }
 
@@ -92,12 +92,9 @@ impl SentinelFleet {
         self.group.servers().filter(move |server| server.port() != master)
     }
 
-    fn sentinel_servers(&self) -> impl Iterator<Item = &RedisServer> {
-        (0..self.group.sentinel_addresses().len()).map(|index| self.group.sentinel(index))
-    }
-
     fn set_down_after(&self, millis: &str) -> Result<(), FleetError> {
-        send(self.sentinel_servers(), &["SENTINEL", "SET", NAME, "down-after-milliseconds", millis])
+        configure_sentinels(&self.group, "down-after-milliseconds", millis)
+            .map_err(|error| server_failure(NAME, error))
     }
 
     /// Waits until all sentinels name the same master, other than `dead`, and makes it the current
@@ -116,10 +113,16 @@ impl SentinelFleet {
         Ok(())
     }
 
-    /// Restarts the master with its files. Its command line may be that of a replica.
-    fn restart_master(&self) -> Result<(), ServerError> {
-        self.master().restart()?;
-        self.master().promote()
+    fn act_on_master(&self, action: Action) -> Result<(), FleetError> {
+        let master = self.master();
+        let launches = control::launches(master, action);
+        control::act_on_redis(master, action)?;
+
+        // Its command line may be that of a replica.
+        if launches {
+            master.promote().map_err(|error| server_failure(&master.address(), error))?;
+        }
+        Ok(())
     }
 
     fn await_replicas(&self) -> Result<(), FleetError> {
@@ -185,7 +188,7 @@ impl SentinelFleet {
 
     /// Whether no sentinel is about to promote another server.
     fn is_settled(&self) -> bool {
-        self.sentinel_servers().all(has_no_pending_promotion)
+        sentinels(&self.group).all(has_no_pending_promotion)
     }
 }
 
@@ -209,10 +212,6 @@ fn has_no_pending_promotion(sentinel: &RedisServer) -> bool {
     matches!(state[1].as_str(), "reconf_slaves" | "update_config")
 }
 
-fn socket_address(server: &RedisServer) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::LOCALHOST, server.port()))
-}
-
 impl Fleet for SentinelFleet {
     fn kind(&self) -> &'static str {
         "sentinel"
@@ -227,11 +226,7 @@ impl Fleet for SentinelFleet {
     }
 
     fn sentinels(&self) -> Option<SentinelGroup> {
-        Some(SentinelGroup {
-            master_name: NAME.to_owned(),
-            servers: self.group.servers().map(socket_address).collect(),
-            sentinels: self.sentinel_servers().map(socket_address).collect(),
-        })
+        Some(SentinelGroup::of(&self.group))
     }
 
     fn config(&self, reached_at: &[String]) -> String {
@@ -245,6 +240,8 @@ impl Fleet for SentinelFleet {
     }
 
     fn act(&self, node: usize, action: Action) -> Result<(), FleetError> {
+        self.require(action)?;
+
         // The whole group is node 0, and there is no other.
         text::pick(self, &[()], node)?;
 
@@ -255,52 +252,24 @@ impl Fleet for SentinelFleet {
             send(self.replicas(), &["CLIENT", "UNPAUSE"])?;
         }
 
-        let master = self.master();
-        let address = master.address();
-        let result = match action {
-            Action::Kill => {
-                master.kill();
-                Ok(())
-            }
-            Action::Start if master.is_running() => Ok(()),
-            Action::Start => self.restart_master(),
-            Action::StartEmpty if master.is_running() => return Err(failure(&address, STILL_RUNNING)),
-            Action::StartEmpty => {
-                process::remove_files(master.directory())
-                    .map_err(|error| failure(&address, &format!("cannot remove its files: {error}")))?;
-                self.restart_master()
-            }
-            Action::Pause => master.pause(),
-            Action::Resume => master.resume(),
-            Action::Flush => master.command(&["FLUSHALL"]).map(drop),
-            Action::Fill => master.command(&FILL).map(drop),
-            Action::Free => master.command(&FREE).map(drop),
-            Action::BackUp => {
-                return backup::take(&address, None).map_err(|detail| failure(&address, &detail));
-            }
+        match action {
             Action::Lag => {
                 self.start_lag()?;
                 *replication = Replication::Lagging;
                 Ok(())
             }
-            Action::Promote => return self.fail_over(before),
-            Action::SwitchOver => return self.switch_over(),
-            action => return Err(FleetError::Unsupported { fleet: self.kind(), action }),
-        };
-        result.map_err(|error| server_failure(&address, error))
+            Action::Promote => self.fail_over(before),
+            Action::SwitchOver => self.switch_over(),
+            _ => self.act_on_master(action),
+        }
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
-        let master = *text::pick(self, &[self.master()], node)?;
-        let mut keys = master.lock_keys().map_err(|error| server_failure(&master.address(), error))?;
-        keys.retain(|key| text::is_lock_key(key, prefix));
-        Ok(keys)
+        process::lock_keys(text::pick(self, &[self.master()], node)?, prefix)
     }
 
     fn command(&self, node: usize, command: &[&str]) -> Result<Value, FleetError> {
-        let address = text::pick(self, &[self.master()], node)?.address();
-        ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT)
-            .map_err(|detail| failure(&address, &detail))
+        process::command_at(text::pick(self, &self.addresses(), node)?, command)
     }
 }
 

@@ -13,10 +13,10 @@ pub(super) fn config(urls: &[String], prefix: &str) -> String {
     table("redlock", "nodes", urls, prefix)
 }
 
-/// The configuration of a store, with its addresses or directory as the value of `key`.
-pub(super) fn table(store: &str, key: &str, value: impl Into<serde_json::Value>, prefix: &str) -> String {
+/// The configuration of a store, with its addresses as the value of `key`.
+pub(super) fn table(store: &str, key: &str, addresses: &[String], prefix: &str) -> String {
     // These JSON strings and arrays are also valid TOML.
-    let value = value.into();
+    let value = serde_json::Value::from(addresses);
     let prefix = serde_json::Value::from(prefix);
     format!("[lock]\ndefault = \"{store}\"\n\n[lock.{store}]\n{key} = {value}\nprefix = {prefix}\n")
 }
@@ -76,10 +76,11 @@ pub(super) const STILL_RUNNING: &str = "it is running; kill it first";
 /// The error of an action that needs a running node.
 pub(super) const NOT_RUNNING: &str = "it is not running; start it first";
 
-pub(super) fn server_failure(node: &str, error: ServerError) -> FleetError {
-    match error {
-        ServerError::NotRunning { .. } => failure(node, NOT_RUNNING),
-        error => failure(node, &error.to_string()),
+pub(super) fn server_failure(node: &str, error: impl Into<anyhow::Error>) -> FleetError {
+    match error.into().downcast() {
+        Ok(ServerError::NotRunning { .. }) => failure(node, NOT_RUNNING),
+        Ok(error) => failure(node, &error.to_string()),
+        Err(error) => failure(node, &format!("{error:#}")),
     }
 }
 

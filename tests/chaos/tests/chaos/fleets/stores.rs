@@ -6,9 +6,7 @@ use futures::executor::block_on;
 use redlock::Locks;
 use redlock::config::Config;
 use redlock_chaos::fault::{FaultKind, check, possible};
-use redlock_chaos::fleet::{
-    Action, EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, Servers, ZooKeeperFleet,
-};
+use redlock_chaos::fleet::{Action, Fleet, FleetError, Servers, open};
 use redlock_testkit::support::{LIMIT, eventually};
 
 use super::client::{PATIENT, connects};
@@ -45,13 +43,13 @@ fn refuses(fleet: &dyn Fleet, action: Action) {
 
 #[test]
 fn memcached_loses_its_data() {
-    let fleet = MemcachedFleet::start(3).unwrap();
+    let fleet = open("memcached", 3).unwrap();
     assert_eq!(fleet.servers(), Servers::Nodes);
-    locks_and_leaves_nothing(&fleet, 3);
+    locks_and_leaves_nothing(&*fleet, 3);
 
-    let locks = locks(&fleet);
+    let locks = locks(&*fleet);
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
-    eventually("every node has the lock", || keys(&fleet).len() == 3);
+    eventually("every node has the lock", || keys(&*fleet).len() == 3);
     drop(locks);
 
     fleet.act(0, Action::Flush).unwrap();
@@ -68,7 +66,7 @@ fn memcached_loses_its_data() {
     );
 
     drop(guard);
-    refuses(&fleet, Action::Promote);
+    refuses(&*fleet, Action::Promote);
     let addresses = fleet.addresses();
     drop(fleet);
     assert!(!addresses.iter().any(|address| connects(address)));
@@ -96,27 +94,27 @@ fn assert_keeps_data(fleet: &dyn Fleet) {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn etcd_members_restart_with_their_data() {
-    assert_keeps_data(&EtcdFleet::start(3).unwrap());
+    assert_keeps_data(&*open("etcd", 3).unwrap());
 }
 
 /// The actions on members are shared with etcd, whose test covers them.
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn zookeeper_lists_only_lock_znodes() {
-    let fleet = ZooKeeperFleet::start(1).unwrap();
+    let fleet = open("zookeeper", 1).unwrap();
     assert_eq!((fleet.servers(), fleet.leader().unwrap()), (Servers::Members, 0));
-    locks_and_leaves_nothing(&fleet, 1);
-    refuses(&fleet, Action::Flush);
+    locks_and_leaves_nothing(&*fleet, 1);
+    refuses(&*fleet, Action::Flush);
 }
 
 #[test]
 fn directory_supports_only_client_faults() {
-    let fleet = FileFleet::start(1).unwrap();
-    locks_and_leaves_nothing(&fleet, 1);
-    assert_eq!(possible(&fleet), [FaultKind::ClientKill, FaultKind::ClientPause, FaultKind::ClientStop]);
-    let error = check(&fleet, &[FaultKind::Partition]).unwrap_err();
+    let fleet = open("file", 1).unwrap();
+    locks_and_leaves_nothing(&*fleet, 1);
+    assert_eq!(possible(&*fleet), [FaultKind::ClientKill, FaultKind::ClientPause, FaultKind::ClientStop]);
+    let error = check(&*fleet, &[FaultKind::Partition]).unwrap_err();
     assert!(error.contains("`file`") && error.contains("client-kill"), "{error}");
-    refuses(&fleet, Action::Kill);
+    refuses(&*fleet, Action::Kill);
     let directory = fleet.addresses().remove(0);
     drop(fleet);
     assert!(!Path::new(&directory).exists());
