@@ -15,10 +15,10 @@ use redlock::testing::faulty::{Event, FaultyNode, Op};
 use redlock::testing::real_env;
 use redlock::{BuildError, Lock, LockGuard, Locks, LocksBuilder, Protections};
 use redlock_testkit::network::{Direction, Network, Proxy};
-use redlock_testkit::support::{LIMIT, LONG, poll, try_eventually};
+use redlock_testkit::support::{LIMIT, LONG, poll, try_eventually, with_timeouts};
 
 use super::{Result, Unplayed, bad_if};
-use crate::fleet::{self, Action, Fleet, FleetError};
+use crate::fleet::{self, Action, Fleet};
 
 /// The lock of a scenario, followed by its keys on Redis.
 pub(super) const NAME: &str = "a";
@@ -153,6 +153,12 @@ impl Fixture {
         self.connect(self.builder(client)?)
     }
 
+    /// Connects a client of a patient fixture that must wait out its node timeout, which is
+    /// therefore as short as a busy machine allows.
+    pub(super) fn client_that_times_out(&self, client: usize) -> Result<Locks> {
+        self.connect(with_timeouts(self.builder(client)?))
+    }
+
     /// Builds a client. A patient fixture also waits until every node grants to it, because a start
     /// needs only a quorum.
     pub(super) fn connect(&self, builder: LocksBuilder) -> Result<Locks> {
@@ -253,10 +259,7 @@ impl Fixture {
 
     /// Fails unless the fleet supports an action. Call this before another thread performs it.
     pub(super) fn require(&self, action: Action) -> Result<()> {
-        if !self.fleet.can(action) {
-            return Err(FleetError::Unsupported { fleet: self.fleet.kind(), action }.into());
-        }
-        Ok(())
+        Ok(self.fleet.require(action)?)
     }
 
     pub(super) fn act_on(&self, nodes: impl IntoIterator<Item = usize>, action: Action) -> Result<()> {

@@ -168,7 +168,7 @@ async fn is_notified_in_time(guard: &LockGuard) -> bool {
 }
 
 fn failed_extension(fixture: &Fixture) -> Result {
-    let locks = fixture.client(0)?;
+    let locks = fixture.client_that_times_out(0)?;
     let guard = fixture.acquire(&locks)?;
     fixture.eventually("every node has the lock", || Ok(fixture.nodes_with_lock()? == fixture.nodes()))?;
 

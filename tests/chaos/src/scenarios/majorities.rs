@@ -75,7 +75,7 @@ fn check_ignores_silent_node(
 }
 
 fn even_split(fixture: &Fixture) -> Result {
-    let clients = [fixture.client(0)?, fixture.client(1)?];
+    let clients = [fixture.client_that_times_out(0)?, fixture.client_that_times_out(1)?];
     for (client, nodes) in [(0, [2, 3]), (1, [0, 1])] {
         for node in nodes {
             fixture.proxy(client, node).cut(Direction::Both);

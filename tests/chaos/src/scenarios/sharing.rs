@@ -121,13 +121,14 @@ fn revoked_while_working(fixture: &Fixture) -> Result {
     );
     block_on(Arc::clone(&other.nodes()[0]).revoke(request))?;
 
-    // The next renewal needs the reply of that node.
-    fixture.proxy(0, 1).cut(Direction::Replies);
+    // The next renewal needs the reply of that node, because another one refuses connections.
+    fixture.proxy(0, 1).crash();
+    fixture.proxy(0, 1).reset();
     if block_on(guard.extend()).is_ok() || block_on(guard.lost()) != Some(LostReason::Revoked) {
         return bad("a holder that was revoked is not told so");
     }
 
-    fixture.mend(0)?;
+    fixture.proxy(0, 1).recover();
 
     // The holder needs time to stop, and has not released the lock yet.
     bad_if(
