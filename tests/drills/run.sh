@@ -84,7 +84,7 @@ while [ $# != 0 ]; do
 done
 
 ./run-tests --install
-cargo build --quiet --locked --workspace --all-features --example drills
+cargo build --quiet --locked --workspace --all-features --example drills --bin redlock
 drills=$CARGO_TARGET_DIR/debug/examples/drills
 
 # A mistyped cell is refused before the clients are built.

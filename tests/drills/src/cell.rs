@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use redlock_testkit::servers::Layout;
 
 use crate::network::Fault;
+use crate::site::Maintenance;
 
 /// The number of jobs that start together.
 pub(crate) const CROWD_SIZE: usize = 20;
@@ -66,6 +67,12 @@ pub(crate) enum Event {
     ElectionKilled,
     /// The same with SIGSTOP.
     ElectionFrozen,
+    /// A process that leads several elections resigns, and another one waits for them.
+    LeaderResigns,
+    /// That process ends without a release.
+    LeaderDies,
+    /// That process reaches no server any more.
+    LeaderCutOff,
     /// Many jobs start together, and each server accepts connections from half of them. etcd has no
     /// such limit.
     Crowd,
@@ -80,6 +87,8 @@ pub(crate) enum Event {
     /// All masters or members are killed, and return without their data. For a single server, that
     /// is `Killed`.
     Emptied,
+    /// All members restart. They keep their data, unless `redlock wait` paces the restarts.
+    Maintenance(Maintenance),
     ShorterOutage,
     /// All connections are closed, and new ones fail for longer than any leadership lasts.
     Outage,
@@ -120,7 +129,7 @@ fn cells_of(layout: Layout) -> impl Iterator<Item = Cell> {
 
     let common: &[Event] = &[Nothing, Distant, Killed, Frozen, Restarted, Gateway, Outage, Crowd, Created];
     let special: &[Event] = match layout {
-        Layout::ThreeRedis => &[SlowDisk, Emptied],
+        Layout::ThreeRedis => &[LeaderResigns, LeaderDies, LeaderCutOff, SlowDisk, Emptied],
         Layout::OneRedis => &[SlowDisk],
         Layout::Sentinel => &[
             ReplicaKilled,
@@ -159,7 +168,19 @@ fn cells_of(layout: Layout) -> impl Iterator<Item = Cell> {
             Emptied,
         ],
     };
-    common.iter().chain(special).map(move |&event| Cell { layout, event, has_tls: false })
+    let maintenance = maintenance_of(layout).iter().copied().map(Event::Maintenance);
+    let events = common.iter().chain(special).copied().chain(maintenance);
+    events.map(move |event| Cell { layout, event, has_tls: false })
+}
+
+fn maintenance_of(layout: Layout) -> &'static [Maintenance] {
+    use Maintenance::*;
+
+    match layout {
+        Layout::ThreeRedis => &[Rolling, RollingSlow, RollingPaced, SecondDown, AllDown],
+        Layout::Etcd => &[Rolling, RollingSlow, SecondDown, AllDown],
+        _ => &[],
+    }
 }
 
 fn network_cells_of(layout: Layout, has_tls: bool) -> impl Iterator<Item = Cell> {
@@ -188,12 +209,16 @@ impl Event {
             Self::MemberFrozen => "member-frozen",
             Self::ElectionKilled => "election-killed",
             Self::ElectionFrozen => "election-frozen",
+            Self::LeaderResigns => "leader-resigns",
+            Self::LeaderDies => "leader-dies",
+            Self::LeaderCutOff => "leader-cut-off",
             Self::Crowd => "crowd",
             Self::Created => "created",
             Self::StalledDisk => "stalled-disk",
             Self::SlowDisk => "slow-disk",
             Self::SlowDiskDefaults => "slow-disk-defaults",
             Self::Emptied => "emptied",
+            Self::Maintenance(kind) => kind.name(),
             Self::ShorterOutage => "shorter-outage",
             Self::Outage => "outage",
             Self::Network(fault) => fault.name(),
@@ -208,7 +233,12 @@ impl Event {
     pub(crate) fn needs_gateway(self) -> bool {
         matches!(
             self,
-            Self::Distant | Self::Gateway | Self::MemberFrozen | Self::ShorterOutage | Self::Outage
+            Self::Distant
+                | Self::Gateway
+                | Self::MemberFrozen
+                | Self::LeaderCutOff
+                | Self::ShorterOutage
+                | Self::Outage
         )
     }
 
@@ -224,6 +254,16 @@ impl Event {
 
     pub(crate) fn is_election(self) -> bool {
         matches!(self, Self::ElectionKilled | Self::ElectionFrozen)
+    }
+
+    pub(crate) fn is_takeover(self) -> bool {
+        matches!(self, Self::LeaderResigns | Self::LeaderDies | Self::LeaderCutOff)
+    }
+
+    /// Whether the servers flush each write and restart with their data. Clients of Redis then have
+    /// `trustAof`.
+    pub(crate) fn restarts_from_disk(self) -> bool {
+        matches!(self, Self::Maintenance(kind) if kind != Maintenance::RollingPaced)
     }
 
     pub(crate) fn slows_disk(self) -> bool {
@@ -413,8 +453,9 @@ impl Cell {
 
     /// The TTL of the long lock, and `maxExpiration`.
     pub(crate) fn long_ttl(self) -> Duration {
-        if self.event.has_jobs() || self.event.is_on_network() {
-            // The clients wait for the quarantine of new servers, or of a new master.
+        let is_paced = self.event == Event::Maintenance(Maintenance::RollingPaced);
+        if self.event.has_jobs() || self.event.is_on_network() || is_paced {
+            // The round includes the quarantine of new servers, or of a new master.
             return Duration::from_secs(10);
         }
 

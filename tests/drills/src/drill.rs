@@ -2,6 +2,7 @@
 
 mod jobs;
 mod services;
+mod takeover;
 
 use std::iter;
 use std::path::PathBuf;
@@ -69,6 +70,7 @@ impl Drill {
         let (mut figures, starvation) = match cell.event {
             Event::Crowd => (jobs::play_crowd(cell, &players)?, None),
             Event::Created => (jobs::play_creation(cell, &players)?, None),
+            event if event.is_takeover() => (takeover::play(cell, &players)?, None),
             _ => services::play(cell, &players)?,
         };
         figures.rotate_right(shift);

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
 
 use anyhow::{Context as _, Result};
+use redlock_testkit::exclusion::Violation;
 
-use crate::history::Violations;
+use crate::history;
 use crate::site::Sessions;
 
 /// With fewer free locks, chance would decide their latency.
@@ -47,6 +48,9 @@ pub(crate) enum Figure {
     Latency,
     /// The released locks and resigned leaderships that a rival did not get.
     LocksStuck,
+    /// The time from the departure of a leader until its successor leads, in seconds.
+    MedianTakeover,
+    LongestTakeover,
     FailedJobs,
     /// The longest time from the start of a job to its end, in seconds. NaN if one has failed,
     /// because that can be quick.
@@ -63,7 +67,7 @@ impl Figure {
     /// A single round decides these figures.
     pub(crate) const SAFETY: [Self; 2] = [Self::TwoHolders, Self::StaleTokens];
 
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::TwoHolders,
         Self::StaleTokens,
         Self::LeadersStopped,
@@ -80,6 +84,8 @@ impl Figure {
         Self::WaitersMissing,
         Self::Latency,
         Self::LocksStuck,
+        Self::MedianTakeover,
+        Self::LongestTakeover,
         Self::FailedJobs,
         Self::SlowestJob,
         Self::Connections,
@@ -105,6 +111,8 @@ impl Figure {
             Self::WaitersMissing => "waiters missing",
             Self::Latency => "free lock",
             Self::LocksStuck => "locks stuck",
+            Self::MedianTakeover => "median takeover",
+            Self::LongestTakeover => "longest takeover",
             Self::FailedJobs => "failed jobs",
             Self::SlowestJob => "slowest job",
             Self::Connections => "connect attempts",
@@ -140,6 +148,7 @@ impl Figure {
             | Self::SlowestJob => {
                 format!("{value:.1} s")
             }
+            Self::MedianTakeover | Self::LongestTakeover => format!("{value:.3} s"),
             Self::Latency => format!("{value:.1} ms"),
         }
     }
@@ -159,12 +168,12 @@ impl Figures {
         let joining = times(&entries, "joining").next().context("the log has no new client")?;
         let joined = times(&entries, "joined").next();
         let resumed = resumptions(&entries, joining);
+        let violations = history::violations(log)?;
 
-        let mut figures = Self::UNMEASURED;
-        figures[Figure::TwoHolders] = times(&entries, "overlap").count() as f64;
+        let mut figures = Self::from_violations(&violations);
         figures[Figure::LeadersStopped] = times(&entries, "stopped").count() as f64;
         figures[Figure::CautiousStopped] = times(&entries, "cautious-stopped").count() as f64;
-        figures[Figure::LocksLost] = lost_locks(&entries) as f64;
+        figures[Figure::LocksLost] = lost_locks(&entries, &violations) as f64;
         figures[Figure::FailedCalls] = times(&entries, "failed").count() as f64;
         figures[Figure::ClockWarnings] = clock_warnings(&entries);
         figures[Figure::GrantsResume] = longest_wait(entries.iter(), end);
@@ -194,10 +203,21 @@ impl Figures {
         figures
     }
 
-    pub(crate) fn count_violations(&mut self, violations: &Violations) {
-        // An overlap within one process can be in both counts.
-        self[Figure::TwoHolders] = self[Figure::TwoHolders].max(violations.overlaps as f64);
-        self[Figure::StaleTokens] = violations.stale_tokens as f64;
+    /// `log` has the holds of the leader and its successor.
+    pub(crate) fn from_takeovers(log: &str, takeovers: &[f64]) -> Result<Self> {
+        let mut figures = Self::from_violations(&history::violations(log)?);
+        figures[Figure::MedianTakeover] = quantile(0.5, takeovers.iter().copied());
+        figures[Figure::LongestTakeover] = takeovers.iter().copied().fold(0.0, f64::max);
+        Ok(figures)
+    }
+
+    fn from_violations(violations: &[Violation]) -> Self {
+        let overlaps = violations.iter().filter(|one| matches!(one, Violation::Overlap { .. })).count();
+
+        let mut figures = Self::UNMEASURED;
+        figures[Figure::TwoHolders] = overlaps as f64;
+        figures[Figure::StaleTokens] = (violations.len() - overlaps) as f64;
+        figures
     }
 
     pub(crate) fn count_sessions(&mut self, before: Option<Sessions>, after: Option<Sessions>) {
@@ -266,13 +286,13 @@ fn stuck_locks(entries: &[Entry<'_>]) -> f64 {
 
 /// Leaves out the holders that have learnt of a second holder. They must lose their locks, and the
 /// overlap is a figure of its own. A client that never tells them would otherwise look better.
-fn lost_locks(entries: &[Entry<'_>]) -> usize {
-    entries.iter().filter(|entry| entry.kind == "lost" && !is_lost_to_overlap(entry, entries)).count()
+fn lost_locks(entries: &[Entry<'_>], violations: &[Violation]) -> usize {
+    entries.iter().filter(|entry| entry.kind == "lost" && !is_lost_to_overlap(entry, violations)).count()
 }
 
-fn is_lost_to_overlap(loss: &Entry<'_>, entries: &[Entry<'_>]) -> bool {
+fn is_lost_to_overlap(loss: &Entry<'_>, violations: &[Violation]) -> bool {
     let Some(name) = loss.detail.strip_suffix(" Some(Superseded)") else { return false };
-    entries.iter().any(|entry| entry.kind == "overlap" && entry.detail == name)
+    violations.iter().any(|one| matches!(one, Violation::Overlap { later, .. } if later.name == name))
 }
 
 /// The time of each shard's first grant after the event. Infinite if there is none.
@@ -358,13 +378,14 @@ mod tests {
     #[test]
     fn log_yields_every_figure() {
         let log = "holding\n1 begin\n1 called a\n2 failed no reply\n2 called a\n2 turn\n3 stopped x\n3 stopped y\n\
-                   3 cautious-stopped w\n4 granted a\n5 joining\n5 resuming\n5 called a\n6 granted a\n6 overlap z\n\
+                   3 cautious-stopped w\n4 granted a\n5 joining\n5 resuming\n5 called a\n6 granted a\n\
+                   held z 2 10 90\nheld z 1 30 40\nheld z 3 50 50\n\
                    7 joined\n7 called a\n7.5 resumed\n8 granted a\n8 joined\n8 turn\n8 lost z\n\
                    8 releasing u\n8 releasing v\n8 freed v\n9 connections 7\n9 end\n";
         let log = log.to_owned() + &"9 cycle 0.5\n".repeat(MIN_CYCLES);
         assert_eq!(
             measured(Figures::from_log(&log).unwrap()),
-            [1.0, 2.0, 1.0, 1.0, 1.0, 3.0, 6.0, 2.0, 0.5, 1.0, 500.0, 1.0, 7.0]
+            [2.0, 1.0, 2.0, 1.0, 1.0, 1.0, 3.0, 6.0, 2.0, 0.5, 1.0, 500.0, 1.0, 7.0]
         );
     }
 
@@ -411,7 +432,8 @@ mod tests {
 
     #[test]
     fn loss_to_a_second_holder_counts_only_as_an_overlap() {
-        let log = "5 joining\n6 overlap a\n7 lost a Some(Superseded)\n7 lost b Some(Superseded)\n9 end";
+        let log = "5 joining\nheld a 1 1 7\nheld a 2 6 9\n\
+                   7 lost a Some(Superseded)\n7 lost b Some(Superseded)\n9 end";
         let figures = Figures::from_log(log).unwrap();
         assert_eq!([figures[Figure::TwoHolders], figures[Figure::LocksLost]], [1.0, 1.0]);
     }

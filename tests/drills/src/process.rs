@@ -43,6 +43,10 @@ pub(crate) enum Role {
     Service,
     /// A process on another machine, which waits for the names that the service holds.
     Standby,
+    /// A process that leads several elections, and then leaves.
+    Leader,
+    /// The process that takes over from it.
+    Successor,
 }
 
 /// One build in one round.
@@ -109,7 +113,7 @@ impl Client {
         player.spawn(command, "ready")
     }
 
-    /// Starts a service or its standby, and waits until it has connected.
+    /// Starts a client that is no job, and waits until it has connected.
     pub(crate) fn start_service(
         player: &Player<'_>,
         role: Role,
@@ -130,7 +134,7 @@ impl Client {
         command.env("HAS_OLD_WAITER", (cell.event == Event::Emptied).to_string());
         command.env("HAS_WAIT_QUEUE", cell.has_wait_queue().to_string());
         command.env("SPREADS_LEADERS", cell.spreads_leaders().to_string());
-        command.env("KEEPS_JOURNAL", cell.event.is_on_network().to_string());
+        command.env("SHARES_NAMES", (cell.event.is_on_network() || cell.event.is_takeover()).to_string());
         command.env("RELEASES", cell.releases().to_string());
         // A fixed interval would give one client the same disadvantage in each round: a moment when
         // the CPU is busy.

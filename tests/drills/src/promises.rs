@@ -15,6 +15,10 @@ const MAX_LAG_AFTER_MOVE: f64 = 1.0;
 /// Grants have stopped if a call waits for more seconds. A single timeout and the next call take
 /// less.
 const MAX_WAIT: f64 = 1.5;
+/// A leader is replaced at most this many seconds after it has resigned, or its lock has expired.
+const MAX_TAKEOVER: f64 = 1.0;
+/// During a rolling restart of Redis, a call that waits for this many seconds gets its lock.
+const MAX_ROLLING_WAIT: f64 = 1.0;
 /// A client opens one session at each member, to check that they are one ensemble.
 const SESSIONS_OF_A_START: usize = 3;
 /// A service has a rival, an idle client and three new clients beside its running ones.
@@ -35,6 +39,7 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         Figure::LeadersStopped if cell.layout == Layout::ZooKeeper && cell.event.slows_each_flush() => {
             Some(0.0)
         }
+        Figure::GrantsResume if rolls_over_redis(cell) => Some(MAX_ROLLING_WAIT),
         // With the advised timeout, a slow disk delays calls, but does not stop the grants.
         Figure::GrantsResume => cell.advised_timeout().map(|timeout| timeout.as_secs_f64()),
         // The margin of a cautious leader leaves less than a second for a renewal.
@@ -54,6 +59,8 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         // session.
         Figure::Lag if moves_servers(cell) && cell.layout != Layout::ZooKeeper => Some(MAX_LAG_AFTER_MOVE),
         Figure::Lag | Figure::IdleClient => Some(MAX_LAG),
+        Figure::LongestTakeover if cell.event == Event::LeaderResigns => Some(MAX_TAKEOVER),
+        Figure::LongestTakeover => Some(cell.leader_ttl().as_secs_f64() + MAX_TAKEOVER),
         Figure::WaitersMissing => Some(0.0),
         Figure::SecondStop => Some(MAX_WAIT),
         Figure::LocksStuck | Figure::FailedJobs | Figure::SessionsLeft => Some(0.0),
@@ -64,6 +71,10 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
 
 pub(crate) fn are_kept(cell: Cell, figures: &Figures) -> bool {
     !Figure::ALL.into_iter().any(|figure| limit(cell, figure).is_some_and(|limit| figures[figure] > limit))
+}
+
+fn rolls_over_redis(cell: Cell) -> bool {
+    cell.layout.is_fleet() && matches!(cell.event, Event::Maintenance(kind) if kind.keeps_majority())
 }
 
 fn moves_servers(cell: Cell) -> bool {
@@ -78,6 +89,11 @@ fn clients(cell: Cell) -> usize {
 fn serves_again_soon(cell: Cell) -> bool {
     if let Event::Network(fault) = cell.event {
         return !fault.outlasts_locks();
+    }
+
+    // After the loss of its majority, etcd also needs an election.
+    if let Event::Maintenance(kind) = cell.event {
+        return kind.keeps_majority() || cell.layout.is_fleet();
     }
 
     cell.event.outage().is_none() && !cell.event.slows_disk() && cell.event != Event::Emptied
@@ -95,6 +111,7 @@ fn serves_throughout(cell: Cell) -> bool {
         Killed | Frozen | Restarted | Network(Fault::PowerLoss) => cell.layout.is_fleet(),
         Gateway | Failover | FailoverDistant | FailoverRelease | MemberFrozen | ElectionKilled
         | ElectionFrozen | Crowd | Created | StalledDisk | SlowDisk | SlowDiskDefaults | Emptied
-        | ShorterOutage | Outage | Network(_) => false,
+        | ShorterOutage | Outage | Maintenance(_) | LeaderResigns | LeaderDies | LeaderCutOff
+        | Network(_) => false,
     }
 }

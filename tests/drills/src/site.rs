@@ -2,6 +2,7 @@
 
 mod cluster;
 mod disk;
+mod maintenance;
 mod redis;
 mod route;
 mod sentinel;
@@ -12,14 +13,15 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use redlock_testkit::servers::{Layout, Options, Server, Servers, wait_until};
-use rustix::process::{Pid, Signal, kill_process};
+use anyhow::Result;
+use redlock_testkit::network::Direction;
+use redlock_testkit::servers::{Layout, Options, Servers};
 
 use crate::cell::{CONNECTION_LIMIT, Cell, Event, SLOW_FLUSH_TIME};
 use crate::process::Role;
 use crate::testbed::Testbed;
 use disk::Disk;
+pub(crate) use maintenance::Maintenance;
 use route::Route;
 pub(crate) use zookeeper::Sessions;
 
@@ -46,7 +48,7 @@ impl Site {
     pub(crate) fn start(cell: Cell) -> Result<Self> {
         let disk = Disk::default();
         let start = || options(cell).start(cell.layout);
-        let servers = if cell.event.slows_disk() { disk.attach(start)? } else { start()? };
+        let servers = if options(cell).flushes_writes { disk.attach(start)? } else { start()? };
 
         // An idle client can tell that etcd was emptied only while the revision is below the old
         // one.
@@ -85,6 +87,11 @@ impl Site {
         self.servers.wait_until_ready()
     }
 
+    /// Leads the clients that start from now on directly to the servers.
+    pub(crate) fn bypass_gateway(&mut self) {
+        self.route.addresses = self.servers.addresses();
+    }
+
     fn restart_leader(&self) -> Result<()> {
         let leader = self.servers.members()[self.servers.leader()?];
         leader.stop()?;
@@ -100,7 +107,7 @@ impl Site {
         let member = self.servers.members()[index];
         match self.cell.event {
             Event::Killed | Event::ElectionKilled => member.kill(),
-            Event::Failover | Event::FailoverRelease => terminate(member)?,
+            Event::Failover | Event::FailoverRelease => member.terminate()?,
             _ => member.pause()?,
         }
 
@@ -126,7 +133,11 @@ impl Site {
 
 impl Testbed for Site {
     fn configuration(&self) -> String {
-        let table = self.cell.layout.configuration(&self.route.addresses);
+        let mut table = self.cell.layout.configuration(&self.route.addresses);
+        if self.cell.layout == Layout::ThreeRedis && self.cell.event.restarts_from_disk() {
+            table += "trustAof = true\n";
+        }
+
         format!("{table}restartGuard = {}\n", self.cell.has_restart_guard())
     }
 
@@ -151,6 +162,17 @@ impl Testbed for Site {
             }
             (SlowDisk | SlowDiskDefaults, _) => self.disk.slow_down(SLOW_FLUSH_TIME, SLOW_DISK_TIME),
             (StalledDisk, _) => self.disk.slow_down(DISK_STALL_TIME, DISK_STALL_TIME),
+            // The client itself resigns or dies.
+            (LeaderResigns | LeaderDies, _) => Ok(()),
+            (LeaderCutOff, _) => {
+                self.route.proxies().for_each(|proxy| proxy.cut(Direction::Both));
+                Ok(())
+            }
+            (Maintenance(kind), servers) => {
+                let limit = format!("maxExpiration = '{:?}'", self.cell.long_ttl());
+                let configuration = self.configuration() + &limit;
+                self.disk.attach(|| kind.carry_out(servers, &configuration))
+            }
             (Restarted, _) => self.restart_leader(),
             (Emptied, servers) => {
                 servers.erase_all()?;
@@ -171,8 +193,8 @@ fn options(cell: Cell) -> Options {
     Options {
         has_cluster_replica: !hits_all_members,
         is_steady: hits_all_members,
-        flushes_writes: event.slows_disk(),
-        has_default_elections: event.is_election(),
+        flushes_writes: event.slows_disk() || event.restarts_from_disk(),
+        has_default_elections: event.is_election() || event.restarts_from_disk(),
         connection_limit: (event == Event::Crowd).then_some(CONNECTION_LIMIT),
         longest_session: zookeeper::longest_session(cell),
         ..Options::default()
@@ -196,12 +218,4 @@ fn target(servers: &Servers, event: Event) -> Result<usize> {
         Event::ReplicaVanishes | Event::MemberFrozen => servers.follower(),
         _ => servers.leader(),
     }
-}
-
-/// Sends SIGTERM. The leader of etcd then passes its leadership on before it exits.
-fn terminate(member: &dyn Server) -> Result<()> {
-    let pid =
-        member.pid().and_then(|pid| Pid::from_raw(pid.cast_signed())).context("the leader has exited")?;
-    kill_process(pid, Signal::TERM)?;
-    wait_until("the leader had shut down", || !member.is_running())
 }

@@ -142,6 +142,8 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
         Figure::ContendedGap => 3.0,
         Figure::NewClient | Figure::IdleClient => 1.5,
         Figure::Latency => 1.0,
+        Figure::MedianTakeover => 0.1,
+        Figure::LongestTakeover => 1.0,
         // By chance, a job needs one more attempt to connect.
         Figure::SlowestJob => 3.0,
         Figure::Connections | Figure::SessionRequests => 10.0,

@@ -1,5 +1,5 @@
-//! Logs the token of each guard, and the time in which it was valid. The runner compares the logs
-//! of all processes.
+//! Logs the token of each guard, and the time in which it was valid. The runner checks the logs
+//! of all processes for two holders.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock::FencingToken;
 use tokio::time::sleep;
 
-/// A shorter overlap can go unnoticed.
+/// A shorter overlap with another process can go unnoticed.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
 struct Hold {
@@ -27,20 +27,16 @@ impl Hold {
 
 /// The clock is always read before a guard is asked. So a stall of this process cannot lengthen a
 /// hold.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Journal(Arc<Mutex<Vec<Hold>>>);
 
 impl Journal {
-    pub(crate) fn start() -> Self {
-        let journal = Self(Arc::default());
-        let sampled = journal.clone();
-        tokio::spawn(async move {
-            loop {
-                sleep(SAMPLE_INTERVAL).await;
-                sampled.sample();
-            }
-        });
-        journal
+    /// Samples the guards regularly. That is needed only if another process uses the same names.
+    pub(crate) async fn keep_sampling(self) {
+        loop {
+            sleep(SAMPLE_INTERVAL).await;
+            self.sample();
+        }
     }
 
     pub(crate) fn add(
@@ -59,6 +55,9 @@ impl Journal {
                 is_valid: Box::new(is_valid),
             });
         }
+
+        // An earlier guard that is still valid now overlaps with the new one, however briefly.
+        self.sample();
     }
 
     /// Logs the holds that have not ended yet.
@@ -85,7 +84,7 @@ impl Journal {
 }
 
 /// Unlike an `Instant`, this time can be compared between processes.
-fn monotonic_time() -> Duration {
+pub(crate) fn monotonic_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     Duration::from_secs(time.tv_sec.unsigned_abs()) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
 }

@@ -1,16 +1,14 @@
 //! The work of one client: leaders, held locks, free locks and a contended lock.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use redlock::{Election, FencingToken, Leadership, LockGuard, Locks, LocksBuilder};
+use redlock::{Election, Leadership, LockGuard, Locks, LocksBuilder};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use crate::holders::Holders;
 use crate::journal::Journal;
 
-const LEADERS: u32 = 12;
+pub(crate) const LEADERS: u32 = 12;
 /// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each
 /// client.
 const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
@@ -43,29 +41,29 @@ pub(crate) struct Settings {
     /// Whether the new client waits for all held names at once. Otherwise it tries one after the
     /// other.
     pub(crate) has_standbys: bool,
-    /// Whether each hold is logged, because another process uses the same names.
-    pub(crate) keeps_journal: bool,
+    /// Whether another process uses the same names.
+    pub(crate) shares_names: bool,
 }
 
 #[derive(Clone)]
 pub(crate) struct Load {
     settings: Settings,
     start: Instant,
-    holders: Arc<Holders>,
-    journal: Option<Journal>,
+    journal: Journal,
 }
 
 impl Load {
     pub(crate) fn new(settings: Settings) -> Self {
-        let journal = settings.keeps_journal.then(Journal::start);
-        Self { settings, start: Instant::now(), holders: Arc::default(), journal }
+        let journal = Journal::default();
+        if settings.shares_names {
+            tokio::spawn(journal.clone().keep_sampling());
+        }
+        Self { settings, start: Instant::now(), journal }
     }
 
     /// Completes the log.
     pub(crate) fn finish(&self) {
-        if let Some(journal) = &self.journal {
-            journal.finish();
-        }
+        self.journal.finish();
         self.report("end");
         println!("ended");
     }
@@ -100,7 +98,7 @@ impl Load {
 
     async fn lead_one(&self, election: Election, name: String, stop_entry: &'static str) -> Result<()> {
         let leadership = election.wait_at_most(SETUP_LIMIT).campaign().await?;
-        self.check_leader(&name, &leadership);
+        self.record_leader(&name, &leadership);
 
         let load = self.clone();
         tokio::spawn(async move {
@@ -133,7 +131,7 @@ impl Load {
 
     async fn hold_one(&self, locks: &Locks, name: String, ttl: Duration) -> Result<()> {
         let guard = locks.lock(&name).ttl(ttl).wait_at_most(SETUP_LIMIT).acquire().await?;
-        self.check_holder(&name, &guard);
+        self.record_holder(&name, &guard);
 
         let load = self.clone();
         tokio::spawn(async move {
@@ -148,14 +146,14 @@ impl Load {
     pub(crate) async fn hold_against(&self, locks: &Locks, rival: &Locks) -> Result<()> {
         let lock = locks.lock(AWAITED_LOCK).ttl(locks.max_ttl()).renew_at_most(Duration::from_millis(1));
         let guard = lock.wait_at_most(SETUP_LIMIT).acquire().await?;
-        self.check_holder(AWAITED_LOCK, &guard);
+        self.record_holder(AWAITED_LOCK, &guard);
 
         let load = self.clone();
         let awaited = rival.lock(AWAITED_LOCK).wait_at_most(locks.max_ttl());
         tokio::spawn(async move {
             while guard.is_valid() {
                 if let Ok(second) = awaited.acquire().await {
-                    return load.check_holder(AWAITED_LOCK, &second);
+                    return load.record_holder(AWAITED_LOCK, &second);
                 }
                 sleep(RETRY_INTERVAL).await;
             }
@@ -198,7 +196,7 @@ impl Load {
     /// depend on luck.
     pub(crate) async fn take_first_turn(&self, locks: &Locks) -> Result<()> {
         let guard = locks.lock(CONTENDED_LOCK).wait_at_most(SETUP_LIMIT).acquire().await?;
-        self.check_holder(CONTENDED_LOCK, &guard);
+        self.record_holder(CONTENDED_LOCK, &guard);
         Ok(())
     }
 
@@ -207,7 +205,7 @@ impl Load {
         loop {
             match lock.acquire().await {
                 Ok(guard) => {
-                    self.check_holder(CONTENDED_LOCK, &guard);
+                    self.record_holder(CONTENDED_LOCK, &guard);
                     self.report("turn");
                     sleep(CONTENDED_HOLD_TIME).await;
                 }
@@ -282,14 +280,14 @@ impl Load {
     async fn try_held_names(self, locks: Locks) {
         for name in self.held_locks() {
             if let Ok(Some(guard)) = locks.lock(&name).try_acquire().await {
-                self.check_holder(&name, &guard);
+                self.record_holder(&name, &guard);
             }
             sleep(RETRY_INTERVAL).await;
         }
 
         for name in names("leader", LEADERS) {
             if let Ok(Some(leadership)) = locks.election(&name).try_campaign().await {
-                self.check_leader(&name, &leadership);
+                self.record_leader(&name, &leadership);
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -306,13 +304,13 @@ impl Load {
 
     async fn wait_for_lock(self, locks: Locks, name: String) {
         if let Ok(guard) = locks.lock(&name).acquire().await {
-            self.check_holder(&name, &guard);
+            self.record_holder(&name, &guard);
         }
     }
 
     async fn wait_for_leadership(self, locks: Locks, name: String) {
         if let Ok(leadership) = locks.election(&name).wait_at_most(WAIT_LIMIT).campaign().await {
-            self.check_leader(&name, &leadership);
+            self.record_leader(&name, &leadership);
         }
     }
 
@@ -341,37 +339,23 @@ impl Load {
         }
     }
 
-    fn check_holder(&self, name: &str, guard: &LockGuard) {
+    fn record_holder(&self, name: &str, guard: &LockGuard) {
         let held = guard.held();
-        self.check(name, guard.fencing_token(), move || held.is_valid());
+        self.journal.add(name, guard.fencing_token(), move || held.is_valid());
     }
 
-    fn check_leader(&self, name: &str, leadership: &Leadership) {
+    pub(crate) fn record_leader(&self, name: &str, leadership: &Leadership) {
         let term = leadership.term();
-        self.check(name, Some(leadership.epoch()), move || term.is_valid());
-    }
-
-    fn check(
-        &self,
-        name: &str,
-        token: Option<FencingToken>,
-        is_valid: impl Fn() -> bool + Clone + Send + 'static,
-    ) {
-        if let Some(journal) = &self.journal {
-            journal.add(name, token, is_valid.clone());
-        }
-        if self.holders.add(name, is_valid) {
-            self.report(&format!("overlap {name}"));
-        }
+        self.journal.add(name, Some(leadership.epoch()), move || term.is_valid());
     }
 }
 
-fn names(kind: &'static str, count: u32) -> impl Iterator<Item = String> {
+pub(crate) fn names(kind: &'static str, count: u32) -> impl Iterator<Item = String> {
     (0..count).zip(SHARDS.into_iter().cycle()).map(move |(number, shard)| format!("{shard}{kind}{number}"))
 }
 
 /// Spreads locks evenly over their renewal interval. The losses then hardly depend on the moment of
 /// the event.
-fn spacing(ttl: Duration, count: u32) -> Duration {
+pub(crate) fn spacing(ttl: Duration, count: u32) -> Duration {
     ttl / 3 / count
 }

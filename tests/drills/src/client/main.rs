@@ -7,11 +7,11 @@
 
 mod clocks;
 mod connections;
-mod holders;
 mod job;
 mod journal;
 mod load;
 mod releases;
+mod takeover;
 mod waiters;
 
 use std::path::Path;
@@ -44,7 +44,9 @@ async fn main() -> Result<()> {
         }
         "service" => return serve(builder).await,
         "standby" => return stand_by(builder).await,
-        role => bail!("ROLE must be init, job, service or standby, not `{role}`"),
+        "leader" => return takeover::lead(builder.init().await?, Load::new(settings()?)).await,
+        "successor" => return takeover::succeed(builder.build().await?, Load::new(settings()?)).await,
+        role => bail!("ROLE must be init, job, service, standby, leader or successor, not `{role}`"),
     }
     println!("ended");
     Ok(())
@@ -146,7 +148,7 @@ fn settings() -> Result<Settings> {
         call_interval: Duration::from_millis(variable("CALL_INTERVAL_MS")?),
         has_standbys: variable("HAS_STANDBYS")?,
         asks_for_held_names: variable("ASKS_FOR_HELD_NAMES")?,
-        keeps_journal: variable("KEEPS_JOURNAL")?,
+        shares_names: variable("SHARES_NAMES")?,
     })
 }
 
@@ -155,8 +157,12 @@ fn variable<T: FromStr>(name: &str) -> Result<T> {
     value.with_context(|| format!("{name} is missing or invalid; tests/drills/run.sh starts this program"))
 }
 
+async fn next_phase() -> Result<String> {
+    spawn_blocking(|| io::stdin().lines().next()).await?.transpose()?.context("stdin has ended")
+}
+
 async fn await_phase(phase: &str) -> Result<()> {
-    let line = spawn_blocking(|| io::stdin().lines().next()).await?.transpose()?;
-    ensure!(line.as_deref() == Some(phase), "expected `{phase}` on stdin, found {line:?}");
+    let line = next_phase().await?;
+    ensure!(line == phase, "expected `{phase}` on stdin, found `{line}`");
     Ok(())
 }

@@ -55,14 +55,12 @@ pub(super) fn play(cell: Cell, players: &[Player<'_>]) -> Result<(Vec<Figures>, 
 }
 
 fn finish(player: &Player<'_>, client: Client, standby: Option<Client>) -> Result<Figures> {
-    let log = process::finish([client], &player.log)?;
-    let mut figures = Figures::from_log(&log)?;
-
+    let mut log = process::finish([client], &player.log)?;
     if let Some(standby) = standby {
         let standby_log = process::finish([standby], &player.log.with_extension("standby.log"))?;
-        figures.count_violations(&history::check(&[&log, &standby_log])?);
+        log = history::merge(&log, &standby_log)?;
     }
-    Ok(figures)
+    Figures::from_log(&log)
 }
 
 fn set_up(cell: Cell, players: &[Player<'_>]) -> Result<Stage> {

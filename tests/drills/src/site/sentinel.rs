@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use redlock::testing::servers::{RedisSentinels, RedisServer};
+use redlock::testing::servers::RedisSentinels;
 use redlock_testkit::network::{Network, SentinelGroup};
-use redlock_testkit::servers::{Server, reply_contains, wait_until};
+use redlock_testkit::servers::{Server, configure_sentinels, reply_contains, sentinels, wait_until};
 
 use super::OnStep;
 use super::redis::vanish;
@@ -16,8 +16,11 @@ use crate::cell::Event;
 const NAME: &str = RedisSentinels::MASTER_NAME;
 
 pub(super) fn route(group: &RedisSentinels, event: Event) -> Result<Route> {
-    for sentinel in sentinels(group) {
-        configure(sentinel, event)?;
+    // Where the master fails, the fixture's short timeouts make the failover quick. With the
+    // defaults of Redis, a stall causes no failover, and a replica may follow a proxy for 3 min.
+    if !matches!(event, Event::Killed | Event::Frozen) {
+        configure_sentinels(group, "down-after-milliseconds", "30000")?;
+        configure_sentinels(group, "failover-timeout", "180000")?;
     }
 
     if event.needs_gateway() {
@@ -85,35 +88,11 @@ pub(super) fn create(group: &RedisSentinels, on_step: OnStep<'_>) -> Result<()> 
     Ok(())
 }
 
-fn sentinels(group: &RedisSentinels) -> impl Iterator<Item = &RedisServer> {
-    (0..group.sentinel_addresses().len()).map(|index| group.sentinel(index))
-}
-
 fn wait_for_new_master(group: &RedisSentinels) -> Result<()> {
     let old_port = group.server(0).port();
     wait_until("the sentinels named a new master", || {
         group.master().is_some_and(|master| master.port() != old_port)
     })
-}
-
-fn configure(sentinel: &RedisServer, event: Event) -> Result<()> {
-    if matches!(event, Event::Killed | Event::Frozen) {
-        // The fixture's short timeouts make the failover quick.
-        return Ok(());
-    }
-
-    // With the defaults of Redis, a stall causes no failover, and a replica may follow a proxy for
-    // 3 min.
-    sentinel.command(&[
-        "SENTINEL",
-        "SET",
-        NAME,
-        "down-after-milliseconds",
-        "30000",
-        "failover-timeout",
-        "180000",
-    ])?;
-    Ok(())
 }
 
 /// Moves both replicas away from their master, so that a failover promotes a distant one.
