@@ -8,8 +8,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::document::{Document, appendix_of};
 use crate::section::Section;
 use crate::{
-    Result, contention, cost, failover, instructions, machine, maintenance, overload, production, renewal,
-    round_trips, stores, throughput,
+    Result, contention, cost, instructions, machine, overload, production, renewal, round_trips, stores,
+    throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -46,22 +46,13 @@ enum What {
     /// The process with the burst of readers
     #[command(hide = true)]
     OverloadReaders(overload::readers::Options),
-    /// Processes that want one lock at the same moment, or all the time
-    Contention(contention::Effort),
-    /// One of those processes
+    /// A client process of `production`
     #[command(hide = true)]
     ContentionClient(contention::client::Options),
     /// Acquire and release of free locks on every store
     Stores(stores::StoresEffort),
     /// What it costs to hold many locks
     Renewal(renewal::Effort),
-    /// From one leader to the next: resigned, killed, cut off
-    Failover(failover::Effort),
-    /// One of the candidates
-    #[command(hide = true)]
-    FailoverCandidate(failover::candidate::Options),
-    /// Failed requests and time without a leader while nodes restart, beside etcd
-    Maintenance(maintenance::Effort),
     /// What a lock costs a node and the client
     Cost(cost::Effort),
     /// What a cycle costs a server and the client in instructions; needs valgrind
@@ -72,18 +63,12 @@ enum What {
 }
 
 /// The benchmarks in running order, each with the minimal options for a smoke test.
-const ALL: [(&str, &str); 11] = [
+const ALL: [(&str, &str); 8] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2 --crowd 3"),
     ("round-trips", "--runs 1 --round-trip 10ms --locks 20 --keys 100"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
-    (
-        "contention",
-        "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
-    ),
     ("overload", "--for 20ms --wait 200ms --burst 130 --loads pairs,one-name"),
-    ("failover", "--resignations 2 --faults 1 --ttl 1s"),
-    ("maintenance", "--runs 1 --rate 5 --ttl 1s --down 100ms"),
-    ("renewal", "--locks 20:1s --for 1s --bare 10"),
+    ("renewal", "--locks 20:1s --for 1s"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
     ("cost", "--locks 1000"),
     ("instructions", "--cycles 64 --rows 1"),
@@ -93,7 +78,6 @@ pub fn main() -> Result<()> {
     let Command { what, write } = Command::parse();
     match &what {
         What::ContentionClient(options) => return contention::client::run(options),
-        What::FailoverCandidate(options) => return failover::candidate::run(options),
         What::OverloadBystander(options) => return overload::bystander::run(options),
         What::OverloadReaders(options) => return overload::readers::run(options),
         What::InstructionsClient(load) => return load.run(),
@@ -164,18 +148,14 @@ fn run(what: &What) -> Result<Section> {
     match what {
         What::All { .. }
         | What::ContentionClient(_)
-        | What::FailoverCandidate(_)
         | What::OverloadBystander(_)
         | What::OverloadReaders(_)
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
         What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
         What::RoundTrips(effort) => round_trips::run(effort),
-        What::Contention(effort) => contention::run(effort),
         What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),
-        What::Failover(effort) => failover::run(effort),
-        What::Maintenance(effort) => maintenance::run(effort),
         What::Cost(effort) => cost::run(effort),
         What::Instructions(effort) => instructions::run(effort),
         What::Stores(effort) => stores::run(effort),

@@ -4,7 +4,6 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::Duration;
 
 use redlock_testkit::child::Process;
 use serde::Serialize;
@@ -13,33 +12,20 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::Result;
 
-/// Far longer than any measured operation.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
-
 /// A process that exits at the end of its stdin.
 pub(super) struct JsonProcess(Process);
 
 impl JsonProcess {
-    /// Starts another process of this program. A thread passes each line of its output to
-    /// `on_line`.
-    pub(super) fn start_self(
-        words: &[&str],
-        urls: &[String],
-        on_line: impl FnMut(String) + Send + 'static,
-    ) -> Result<Self> {
-        Self::start(&std::env::current_exe()?, words, urls, on_line)
+    /// Starts another process of this program.
+    pub(super) fn start_self(words: &[&str], urls: &[String]) -> Result<Self> {
+        Self::start(&std::env::current_exe()?, words, urls)
     }
 
     /// Like [`Self::start_self`], for any build of this program.
-    pub(super) fn start(
-        program: &Path,
-        words: &[&str],
-        urls: &[String],
-        on_line: impl FnMut(String) + Send + 'static,
-    ) -> Result<Self> {
+    pub(super) fn start(program: &Path, words: &[&str], urls: &[String]) -> Result<Self> {
         let mut command = Command::new(program);
         command.args(words).args(urls).stdin(Stdio::piped()).stdout(Stdio::piped());
-        Ok(Self(Process::try_spawn(&mut command, on_line)?))
+        Ok(Self(Process::try_spawn(&mut command, drop)?))
     }
 
     pub(super) fn tell(&mut self, order: &impl Serialize) -> Result<()> {
@@ -48,10 +34,6 @@ impl JsonProcess {
 
     pub(super) fn reply<T: DeserializeOwned>(&mut self) -> Result<T> {
         Ok(serde_json::from_str(&self.0.try_line()?.ok_or("its process has ended")?)?)
-    }
-
-    pub(super) fn kill(&mut self) {
-        self.0.kill();
     }
 }
 

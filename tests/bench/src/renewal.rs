@@ -11,7 +11,7 @@ use redlock::{LockGuard, Locks, ReleaseError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Result, bare_fred,
+    Result,
     lines::{JsonProcess, say},
     progress::Progress,
     section::Section,
@@ -31,9 +31,6 @@ pub struct Effort {
     /// How many of the five nodes stand still (SIGSTOP) while it is measured
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=2))]
     pub hung: u8,
-    /// Locks that bare fred holds, to compare with; 0: none
-    #[arg(long, default_value_t = 2_000)]
-    pub bare: usize,
     /// Measures the first of these on nodes at these addresses, in this process
     #[arg(long, hide = true, value_delimiter = ',')]
     pub nodes: Vec<String>,
@@ -130,19 +127,9 @@ pub fn run(effort: &Effort) -> Result<Section> {
         0 => String::new(),
         hung => format!(" {hung} of them stood still (SIGSTOP) from the moment when the locks were held."),
     };
-    let fred = match effort.bare {
-        0 => String::new(),
-        locks => {
-            let (cpu, rate) = bare(effort)?;
-            format!(
-                " Bare fred holds {locks} locks at {:.0} us a renewal, with one script call each.",
-                cpu / rate * 1e6
-            )
-        }
-    };
     let section = Section::new("Many locks held").table(table).text(format!(
         "One process holds the locks on five nodes for {:.0?}.{hung} Memory is the growth of its resident set. \
-         CPU excludes reading each guard's validity every 50 ms. Another task runs a cycle every 20 ms.{fred}",
+         CPU excludes reading each guard's validity every 50 ms. Another task runs a cycle every 20 ms.",
         effort.length
     ));
     Ok(section)
@@ -156,7 +143,7 @@ fn measure(many: Many, effort: &Effort) -> Result<(Found, Served)> {
     let locks = format!("{}:{}", many.locks, humantime::format_duration(many.ttl));
     let length = humantime::format_duration(effort.length).to_string();
     let words = ["renewal", "--locks", &locks, "--for", &length, "--nodes", &fleet.urls().join(",")];
-    let mut holder = JsonProcess::start_self(&words, &[], drop)?;
+    let mut holder = JsonProcess::start_self(&words, &[])?;
     // The child reports when it holds all locks, and is notified when the nodes are paused.
     holder.reply::<()>()?;
     fleet.iter().take(hung).try_for_each(RedisServer::pause)?;
@@ -255,32 +242,4 @@ fn other_user(locks: &Locks, stop: &std::sync::atomic::AtomicBool) -> Result<(Ve
         thread::sleep(Duration::from_millis(20));
     }
     Ok((times, unconfirmed, thread_cpu()))
-}
-
-/// CPU, in cores, and renewals a second of bare fred.
-fn bare(effort: &Effort) -> Result<(f64, f64)> {
-    let _progress = Progress::start(format!("bare fred: {} locks", effort.bare), 1_u64);
-    let fleet = RedisFleet::start(5)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        let held = bare_fred::Held::acquire_many(fleet.admin_urls(), effort.bare).await?;
-        // A third of 3 s, less a twelfth on average, as the library does it.
-        let pause = Duration::from_secs(1).mul_f64(11.0 / 12.0) / u32::try_from(effort.bare)?;
-        let (cpu, started) = (process_cpu(), Instant::now());
-        let mut renewed = 0_u32;
-        let mut under_way = futures::stream::FuturesUnordered::new();
-        while started.elapsed() < effort.length {
-            while pause * renewed < started.elapsed() {
-                under_way.push(held[renewed as usize % held.len()].extend());
-                renewed += 1;
-            }
-            match tokio::time::timeout(pause, under_way.next()).await {
-                Ok(Some(extended)) => extended?,
-                Ok(None) => tokio::time::sleep(pause).await,
-                Err(_) => {}
-            }
-        }
-        let elapsed = started.elapsed().as_secs_f64();
-        Ok((process_cpu().saturating_sub(cpu).as_secs_f64() / elapsed, f64::from(renewed) / elapsed))
-    })
 }

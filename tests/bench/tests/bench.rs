@@ -30,11 +30,8 @@ benchmarks! {
     production,
     round_trips,
     overload,
-    contention,
     stores,
     renewal,
-    failover,
-    maintenance,
     cost,
     instructions,
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use clap::ValueEnum;
 use futures::future::try_join_all;
 use rand::RngExt as _;
-use redlock::backend::redis::RedisConfig;
 use redlock::{Instant, LockGuard, Locks, ReleaseError};
 use redlock_testkit::load::{Load, UNTIL_STOPPED};
 use rslock::{LockError, LockManager};
@@ -18,33 +17,21 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::rounds::Rounds;
 use crate::Result;
 use crate::lines::{orders, say};
 
 const TTL: Duration = Duration::from_secs(30);
 /// The longest pause between two attempts of a client that polls.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
-/// Shorter than tokio's timer can sleep, and still long enough for an overlap to show.
-const BRIEF_HOLD: Duration = Duration::from_micros(50);
 /// Tasks start within this time, so that they do not run in step.
 const ARRIVALS: Duration = Duration::from_millis(50);
-
-/// Creates a user who may do everything but receive notifications, so the library polls.
-pub(super) const NOT_TOLD: &[&str] = &["ACL", "SETUSER", "nottold", "on", ">pw", "~*", "+@all", "-client"];
 
 /// How a client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Strategy {
-    /// The library with its defaults.
-    Queue,
-    /// The library without the wait queue and without the permission to be notified.
-    Polling,
-    /// The library without the wait queue: each release notifies all waiters.
-    NoQueue,
     /// rslock, with pauses from 0 to 20 ms.
     Rslock,
-    /// The library with `trustAof`. Its rounds are not counted, because that takes time.
+    /// The library with `trustAof`.
     Synced,
     /// Like `synced`, but without fencing tokens.
     Unfenced,
@@ -62,10 +49,6 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    fn trusts_aof(self) -> bool {
-        matches!(self, Self::Synced | Self::Unfenced | Self::TryAcquire)
-    }
-
     /// On etcd each task needs its own client, because users of one lease do not exclude each
     /// other.
     fn shares_client(self) -> bool {
@@ -82,9 +65,6 @@ impl Strategy {
 pub struct Options {
     /// How it waits
     pub strategy: Strategy,
-    /// Leave the CPU to other processes
-    #[arg(long)]
-    pub low_priority: bool,
     /// The servers, as a user that may do everything
     pub urls: Vec<String>,
 }
@@ -92,40 +72,14 @@ pub struct Options {
 /// An order for the client.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// So many tasks acquire the lock at once, and each holds it briefly.
-    Together {
-        name: String,
-        tasks: u32,
-    },
     /// So many tasks take one lock again and again, each with this pause between its calls.
-    Always {
-        name: String,
-        tasks: u32,
-        lasts_millis: u64,
-        hold_micros: u64,
-        pause: Duration,
-    },
+    Always { name: String, tasks: u32, lasts_millis: u64, hold_micros: u64, pause: Duration },
     /// So many tasks always want one lock. Reports the time from each release to the next holder.
-    InTurn {
-        name: String,
-        tasks: u32,
-        lasts_millis: u64,
-        hold: Duration,
-    },
+    InTurn { name: String, tasks: u32, lasts_millis: u64, hold: Duration },
     /// So many tasks acquire and release new names.
-    Free {
-        tasks: u32,
-        lasts_millis: u64,
-    },
+    Free { tasks: u32, lasts_millis: u64 },
     /// One new client after the other connects, and acquires and releases a new name.
-    Cold {
-        lasts_millis: u64,
-    },
-    Acquire {
-        name: String,
-    },
-    /// Releases, and reports the start time of the release.
-    Release,
+    Cold { lasts_millis: u64 },
 }
 
 /// The result of an order.
@@ -135,19 +89,11 @@ pub(crate) struct Account {
     pub(crate) waits_micros: Vec<u64>,
     /// The start and the end of each hold of a contended lock, on the clock of `at`.
     pub(crate) holds: Vec<Range<u64>>,
-    /// The rounds of each acquisition that needed any.
-    pub(super) rounds: Vec<u64>,
-    /// When it was acquired, the release began, or the last cycle ended: nanoseconds of the
-    /// machine's clock.
+    /// The end of the last cycle, in nanoseconds of the machine's clock.
     pub(crate) at: u64,
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    if options.low_priority {
-        // Threads inherit it, so this comes before the first.
-        rustix::process::nice(19)?;
-    }
-    let rounds = if options.strategy.trusts_aof() { Rounds::default() } else { Rounds::count()? };
     let (mut lines, (forward, orders)) = (orders(), mpsc::unbounded_channel());
     // A client must end with its benchmark, even while it waits for a lock.
     let until_input_ends = async {
@@ -158,40 +104,22 @@ pub fn run(options: &Options) -> Result<()> {
     };
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         tokio::select! {
-            result = serve(options, orders, rounds) => result,
+            result = serve(options, orders) => result,
             result = until_input_ends => result,
         }
     })
 }
 
-async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, rounds: Rounds) -> Result<()> {
+async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>) -> Result<()> {
     let client = Arc::new(Client::connect(options).await?);
     if !matches!(*client, Client::Ours(_) | Client::TryAcquire(_)) {
         // A peer may only connect, or load its scripts, with its first lock.
-        client.acquire(&std::process::id().to_string()).await?.0.release().await?;
+        client.acquire(&std::process::id().to_string()).await?.release().await?;
     }
     say(&())?;
-    let mut held = None;
     while let Some(line) = orders.recv().await {
         let mut account = Account::default();
         match serde_json::from_str(&line)? {
-            Order::Together { name, tasks } => {
-                let started = Instant::now();
-                let task = async || {
-                    let (held, took) = client.acquire(&name).await?;
-                    let waited = since(started);
-                    let acquired_at = Instant::now().as_nanos();
-                    std::thread::sleep(BRIEF_HOLD);
-                    let hold = acquired_at..Instant::now().as_nanos();
-                    held.release().await?;
-                    Ok::<_, Box<dyn std::error::Error + Send + Sync>>((waited, took, hold))
-                };
-                for (waited, took, hold) in try_join_all((0..tasks).map(|_| task())).await? {
-                    account.waits_micros.push(waited);
-                    account.rounds.extend(took);
-                    account.holds.push(hold);
-                }
-            }
             Order::Always { name, tasks, lasts_millis, hold_micros, pause } => {
                 let turns = Turns { name, lasts_millis, hold: Duration::from_micros(hold_micros), pause };
                 account = turns.take(client.for_tasks(tasks, options).await?).await?;
@@ -211,22 +139,13 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
                 while Instant::now() < until {
                     let started = Instant::now();
                     let client = Client::connect(options).await?;
-                    let (held, _) = client.acquire(&format!("cold:{}", started.as_nanos())).await?;
+                    let held = client.acquire(&format!("cold:{}", started.as_nanos())).await?;
                     account.waits_micros.push(since(started));
                     held.release().await?;
                 }
                 account.at = Instant::now().as_nanos();
             }
-            Order::Acquire { name } => {
-                held = Some(client.acquire(&name).await?.0);
-                account.at = Instant::now().as_nanos();
-            }
-            Order::Release => {
-                account.at = Instant::now().as_nanos();
-                held.take().ok_or("nothing is held")?.release().await?;
-            }
         }
-        account.rounds.extend(rounds.take());
         say(&account)?;
     }
     Ok(())
@@ -261,7 +180,7 @@ impl Turns {
         let mut account = Account::default();
         while Instant::now() < until {
             let started = Instant::now();
-            let (held, _) = client.acquire(&self.name).await?;
+            let held = client.acquire(&self.name).await?;
             account.waits_micros.push(since(started));
 
             let acquired_at = Instant::now().as_nanos();
@@ -294,7 +213,7 @@ async fn take_free_locks(client: Arc<Client>, tasks: u32, lasts: Duration) -> Re
                 tokio::time::sleep(ARRIVALS * task as u32 / tasks).await;
             }
             let started = Instant::now();
-            let (held, _) = client.acquire(&format!("{block:x}:{task}:{call}")).await?;
+            let held = client.acquire(&format!("{block:x}:{task}:{call}")).await?;
             let waited = since(started);
             held.release().await.map(|()| waited)
         }
@@ -354,22 +273,9 @@ impl Client {
             let is_fair = strategy == Strategy::RedissunFair;
             return Ok(if is_fair { Self::RedissunFair(client) } else { Self::RedissunFenced(client) });
         }
-        let has_queue = !matches!(strategy, Strategy::NoQueue | Strategy::Polling);
-        let mut builder = Locks::builder()
-            .ttl(TTL)
-            .wait_queue(has_queue)
-            .trust_aof(strategy.trusts_aof())
-            .fencing(strategy != Strategy::Unfenced);
-        for url in &options.urls {
-            let config = RedisConfig::from_url(url)?;
-            builder = builder.redis(if strategy != Strategy::Polling {
-                config
-            } else {
-                config.username("nottold").password("pw")
-            });
-        }
 
-        let locks = builder.build().await?;
+        let builder = Locks::builder().nodes(&options.urls).ttl(TTL).trust_aof(true);
+        let locks = builder.fencing(strategy != Strategy::Unfenced).build().await?;
         Ok(if strategy == Strategy::TryAcquire { Self::TryAcquire(locks) } else { Self::Ours(locks) })
     }
 
@@ -382,41 +288,33 @@ impl Client {
         try_join_all((0..tasks).map(for_task)).await
     }
 
-    /// Also returns the number of rounds, unless the library's telemetry reports it.
-    async fn acquire(&self, name: &str) -> Result<(Held, Option<u64>)> {
+    async fn acquire(&self, name: &str) -> Result<Held> {
         match self {
-            Self::Ours(locks) => Ok((Held::Ours(locks.lock(name).acquire().await?), None)),
+            Self::Ours(locks) => Ok(Held::Ours(locks.lock(name).acquire().await?)),
             #[cfg(feature = "etcd")]
             Self::Etcd(client, options) => {
                 let mut client = client.clone();
                 let lock = client.lock(name, Some(options.clone())).await?;
-                Ok((Held::Etcd(client, lock), None))
+                Ok(Held::Etcd(client, lock))
             }
             #[cfg(feature = "redissun")]
-            Self::RedissunFenced(client) => {
-                Ok((Held::Redissun(client.fenced_lock(name).lock().await?), None))
-            }
+            Self::RedissunFenced(client) => Ok(Held::Redissun(client.fenced_lock(name).lock().await?)),
             #[cfg(feature = "redissun")]
-            Self::RedissunFair(client) => Ok((Held::Redissun(client.fair_lock(name).lock().await?), None)),
+            Self::RedissunFair(client) => Ok(Held::Redissun(client.fair_lock(name).lock().await?)),
             Self::TryAcquire(locks) => poll(|| try_ours(locks, name)).await,
             Self::Rslock(manager) => poll(|| try_rslock(manager, name)).await,
         }
     }
 }
 
-/// Repeats an attempt with random pauses until it gets the lock. Also returns the number of
-/// attempts.
-async fn poll<F: Future<Output = Result<Option<Held>>>>(
-    attempt: impl Fn() -> F,
-) -> Result<(Held, Option<u64>)> {
-    let mut attempts = 1;
+/// Repeats an attempt with random pauses until it gets the lock.
+async fn poll<F: Future<Output = Result<Option<Held>>>>(attempt: impl Fn() -> F) -> Result<Held> {
     loop {
         if let Some(held) = attempt().await? {
-            return Ok((held, Some(attempts)));
+            return Ok(held);
         }
 
         tokio::time::sleep(jittered(PAUSE)).await;
-        attempts += 1;
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) struct Bystanders {
 impl Bystanders {
     /// Returns when both lead.
     pub(super) fn start(runtime: &Runtime, locks: &Locks, urls: &[String]) -> Result<Self> {
-        let mut other = JsonProcess::start_self(&["overload-bystander"], urls, drop)?;
+        let mut other = JsonProcess::start_self(&["overload-bystander"], urls)?;
         other.reply::<()>()?;
         let (stop, stopped) = oneshot::channel();
         let leadership = runtime.block_on(lead(locks))?;
