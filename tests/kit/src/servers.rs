@@ -145,8 +145,8 @@ impl Servers {
         self.members().into_iter().try_for_each(Server::erase)
     }
 
-    /// Kills all members, starts them again, and waits until they serve. Only an ensemble, and Redis
-    /// with an AOF, keep their data.
+    /// Kills all members, starts them again, and waits until they serve. Only an ensemble, and
+    /// Redis with an AOF, keep their data.
     pub fn restart(&self) -> Result<()> {
         self.kill_all();
 
