@@ -53,6 +53,20 @@ fn run_all<'a>(tasks: Vec<BoxFuture<'a, ()>>) -> BoxFuture<'a, Vec<()>> {
     Box::pin(futures::future::join_all(tasks))
 }
 
+/// Lets the other tasks run, on any executor.
+pub(crate) fn yield_now() -> impl Future<Output = ()> + Unpin {
+    let mut has_yielded = false;
+    poll_fn(move |context| {
+        if has_yielded {
+            return Poll::Ready(());
+        }
+
+        has_yielded = true;
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
 /// As [`boxed`], without the allocation, for the path of a free lock. Callers still compile the
 /// future's destructor. The function that returns this must be neither generic nor inlined.
 pub(crate) fn precompiled<F: Future>(future: F) -> impl Future<Output = F::Output> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 
 use super::{Dispatcher, State};
+use crate::compact::yield_now;
 use crate::env::MutexGuard;
 use crate::id::Instant;
 
@@ -88,19 +89,4 @@ impl Dispatcher {
         self.run_jobs(node, departures, now);
         self.state().sending.remove(node);
     }
-}
-
-/// Lets the other tasks run, on any executor.
-async fn yield_now() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|context| {
-        if has_yielded {
-            return std::task::Poll::Ready(());
-        }
-
-        has_yielded = true;
-        context.waker().wake_by_ref();
-        std::task::Poll::Pending
-    })
-    .await;
 }

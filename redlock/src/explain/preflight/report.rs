@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{ExaminedNode, Finding, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::engine::fleet::start;
+use crate::engine::fleet::voting::examine::is_outage;
 use crate::node::{Code, Detail, Effect, IdStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
@@ -173,9 +174,8 @@ impl Report {
     /// errors and warnings that call for a change of settings.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
         let problems = self.of(Severity::Error).chain(self.of(Severity::Warning));
-        let is_refused = |found: &&Finding| {
-            found.costs_the_vote || (strict && is_configuration_problem(found) && !found.is_tolerated)
-        };
+        let is_refused =
+            |found: &&Finding| found.costs_the_vote || (strict && !is_outage(found) && !found.is_tolerated);
         problems.filter(is_refused).cloned().collect()
     }
 
@@ -203,7 +203,7 @@ impl Report {
     pub(crate) fn log_warnings(&self) {
         let problems =
             self.of(Severity::Error).chain(self.of(Severity::Warning)).filter(|found| !found.is_tolerated);
-        let warnings = problems.filter(|found| is_configuration_problem(found) || refuses_writes(found));
+        let warnings = problems.filter(|found| !is_outage(found) || refuses_writes(found));
         let (faults, warnings): (Vec<_>, Vec<_>) = warnings.partition(|found| is_misconfigured_node(found));
 
         for fault in faults {
@@ -296,16 +296,6 @@ fn is_misconfigured_node(finding: &Finding) -> bool {
 
 fn refuses_writes(finding: &Finding) -> bool {
     matches!(finding.detail, Detail::RefusesWrites { .. })
-}
-
-/// Whether the finding calls for a change of settings, as opposed to an outage that may end by
-/// itself.
-fn is_configuration_problem(finding: &Finding) -> bool {
-    if let Detail::RefusesWrites { is_caused_by_setting, .. } = finding.detail {
-        return is_caused_by_setting;
-    }
-
-    !finding.is(Code::Unreachable) && !finding.is(Code::NoQuorum)
 }
 
 /// Prints findings on one line. Equal findings on several nodes are grouped.

@@ -133,7 +133,7 @@ pub(super) fn send(
 
         // Request a missing proof now, so that it arrives together with the check.
         let is_granted = matches!(reply, Ok(Reply::Granted(_)));
-        let mut proof = proof.filter(|_| is_granted);
+        let mut proof = if is_granted { proof } else { None };
         if let Some(needed) = &mut proof
             && succession::prove(&state_for_reply, needed) == Some(Duration::ZERO)
         {

@@ -40,7 +40,6 @@ pub(crate) enum ScriptSetup {
 /// The scripts for one server process and marker.
 pub(crate) struct Bundle {
     inputs: Arc<ScriptInputs>,
-    is_guarded: bool,
     general_receipt: String,
     pub(crate) hashes: Hashes,
 }
@@ -53,16 +52,16 @@ impl Bundle {
     }
 
     fn from_inputs(inputs: ScriptInputs, config: &RedisConfig) -> Self {
-        let is_guarded = config.restart_guard;
         let inputs = Arc::new(inputs);
         let sign = hash_of(&aof::script(&inputs.server));
-        let mut hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
-        hashes.writes_in_bulk = aof::may_write_in_bulk(config, &inputs.server);
+        let writes_in_bulk = aof::may_write_in_bulk(config, &inputs.server);
+        let hashes =
+            Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], config.restart_guard, writes_in_bulk);
 
         // Releases to a promoted replica use scripts without a marker, even with the restart guard.
         let has_marker = inputs.marker != Marker::Unguarded;
         let general_receipt = general_receipt(config.database(), has_marker, &inputs.protections);
-        Self { inputs, is_guarded, general_receipt, hashes }
+        Self { inputs, general_receipt, hashes }
     }
 
     /// Renders the scripts, in the order in which they are loaded.
@@ -119,9 +118,7 @@ impl Bundle {
         let (operations, rest) = rest.split_first_chunk()?;
         let sign = rest.first()?;
 
-        let mut hashes = Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded);
-        hashes.writes_in_bulk = self.hashes.writes_in_bulk;
-        Some(hashes)
+        Some(self.hashes.reported_as(operations.clone(), [sign.clone(), echo.clone()]))
     }
 }
 

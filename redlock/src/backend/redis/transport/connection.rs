@@ -42,7 +42,7 @@ use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::script_reply::ScriptReply;
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::node::callback::Callback;
-use crate::env::{Env, MutexGuard, lock};
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use flush::{Flush, Flusher};
 use matching::{Awaited, Proof};
@@ -179,9 +179,13 @@ impl Connection {
     async fn exchange(&self, append: impl FnOnce(&mut Output, Instant, Awaited)) -> Outcome {
         let (sender, receiver) = oneshot::channel();
         let now = self.env.now();
-        match self.open_output() {
-            Ok(mut output) => append(&mut output, now, Awaited::Command(sender)),
-            Err(why) => return Outcome::NotSent(why),
+        {
+            // The connection cannot be closed while the output is locked.
+            let mut output = lock(&self.output);
+            if let Some(why) = self.closed.get() {
+                return Outcome::NotSent(why.clone());
+            }
+            append(&mut output, now, Awaited::Command(sender));
         }
         self.flusher.arrange(Flush::ByReader);
 
@@ -249,16 +253,6 @@ impl Connection {
         let now = self.env.now();
         let flush = lock(&self.output).send_collected(now);
         self.flusher.arrange(flush);
-    }
-
-    /// Locks the output, or fails if the connection has ended. The connection cannot be closed
-    /// while the guard is held.
-    fn open_output(&self) -> Result<MutexGuard<'_, Output>, Fault> {
-        let output = lock(&self.output);
-        match self.closed.get() {
-            Some(why) => Err(why.clone()),
-            None => Ok(output),
-        }
     }
 
     /// Why no further request may be sent: the connection has ended, or too many are pending. The

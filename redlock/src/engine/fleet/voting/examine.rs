@@ -122,14 +122,22 @@ pub(crate) fn hazard_of(finding: &Finding) -> Option<Hazard> {
     let hazard = match finding.detail {
         Detail::MissingId(_) => Hazard::MissingId,
         _ if finding.severity() < Severity::Error => return None,
-        Detail::RefusesWrites { is_caused_by_setting: true, .. } => Hazard::NeedsReplicas,
-        Detail::RefusesWrites { .. } => Hazard::Outage,
-        _ if finding.is(Code::Unreachable) || finding.is(Code::NoQuorum) => Hazard::Outage,
+        _ if is_outage(finding) => Hazard::Outage,
+        Detail::RefusesWrites { .. } => Hazard::NeedsReplicas,
         _ if finding.is(Code::Eviction) => Hazard::Eviction,
         _ if finding.is(Code::SeveralStores) || finding.is(Code::WrongServer) => Hazard::Misdirected,
         _ => Hazard::Unusable,
     };
     Some(hazard)
+}
+
+/// Whether the finding may end by itself. Any other problem calls for a change of settings.
+pub(crate) fn is_outage(finding: &Finding) -> bool {
+    if let Detail::RefusesWrites { is_caused_by_setting, .. } = finding.detail {
+        return !is_caused_by_setting;
+    }
+
+    finding.is(Code::Unreachable) || finding.is(Code::NoQuorum)
 }
 
 /// Whether this failure of a probe or an examination may end by itself. Waiting does not turn a

@@ -143,7 +143,7 @@ async fn vet(driver: &Driver, node: usize, identity: Identity, preflight: Option
 
     // A process that has passed before is not examined again.
     let result = match preflight {
-        Some(preflight) if is_new => vet_new_process(driver, node, server, preflight).await,
+        Some(preflight) if is_new => vet_new_process(driver, node, server, preflight, is_first).await,
         _ => pass_if_distinct(driver, node, server),
     };
 
@@ -154,8 +154,14 @@ async fn vet(driver: &Driver, node: usize, identity: Identity, preflight: Option
     result
 }
 
-async fn vet_new_process(driver: &Driver, node: usize, server: Probed, preflight: &Preflight) -> CheckState {
-    let is_first = !driver.checks.has_ever_passed(node);
+/// `is_first` says that no process at this address has passed yet.
+async fn vet_new_process(
+    driver: &Driver,
+    node: usize,
+    server: Probed,
+    preflight: &Preflight,
+    is_first: bool,
+) -> CheckState {
     let examined = driver.examine_one(node, server.identity.clone(), preflight.criteria).await;
 
     let result = conclude(driver, node, server, &examined, preflight.reviewer.objection(driver, &examined));

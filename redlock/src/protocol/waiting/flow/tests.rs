@@ -252,6 +252,30 @@ fn only_voters_add_capacity() {
 }
 
 #[test]
+fn shortcut_agrees_with_the_capacity_for_calls() {
+    // Each node has one of four loads, and votes or abstains.
+    for case in 0..8_usize.pow(3) {
+        let mut fixture = Fixture::new(3);
+        let envelope = Envelope::new(RequestKind::Query, TIMEOUT, fixture.now);
+        for node in 0..3 {
+            let state = case >> (3 * node);
+            for _ in 0..[0, 1, 20, 64][state % 4] {
+                let _sent = fixture.flow.try_send(node, &envelope, fixture.now);
+            }
+            if state & 4 != 0 {
+                fixture.flow.on_abstention(node, fixture.now);
+            }
+        }
+
+        let capacity = fixture.flow.capacity_for_calls(fixture.now);
+        for reserved in 0..=64 {
+            let has_capacity = fixture.flow.has_capacity_beyond(reserved, fixture.now);
+            assert_eq!(has_capacity, capacity > reserved, "case {case:o}, {reserved} reserved");
+        }
+    }
+}
+
+#[test]
 fn lag_is_reported_once() {
     let mut fixture = Fixture::new(1);
     let reports =

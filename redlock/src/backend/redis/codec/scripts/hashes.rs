@@ -59,15 +59,25 @@ enum OperationHashes {
 }
 
 impl Hashes {
-    /// Uses the hashes that the server has reported.
-    pub(crate) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
-        Self { operations: OperationHashes::Reported(hashes), sign, echo, writes_in_bulk: false, is_guarded }
+    /// Computes the hash of each operation on first use.
+    pub(crate) fn lazy(
+        inputs: Arc<ScriptInputs>,
+        [sign, echo]: [Str; 2],
+        is_guarded: bool,
+        writes_in_bulk: bool,
+    ) -> Self {
+        let operations = OperationHashes::Lazy { inputs, cache: Default::default() };
+        Self { operations, sign, echo, writes_in_bulk, is_guarded }
     }
 
-    /// Computes the hash of each operation on first use.
-    pub(crate) fn lazy(inputs: Arc<ScriptInputs>, [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
-        let operations = OperationHashes::Lazy { inputs, cache: Default::default() };
-        Self { operations, sign, echo, writes_in_bulk: false, is_guarded }
+    /// The same scripts, under the hashes that the server has reported.
+    pub(crate) fn reported_as(&self, hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2]) -> Self {
+        Self { operations: OperationHashes::Reported(hashes), sign, echo, ..*self }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
+        Self { operations: OperationHashes::Reported(hashes), sign, echo, writes_in_bulk: false, is_guarded }
     }
 
     pub(crate) fn of(&self, script: Script) -> &Str {

@@ -145,7 +145,7 @@ impl Batch {
 
         if let Operation::Release { owner, .. } = request.operation {
             self.extend_releases(owner);
-            Encoded::with(request, Form::Entry, |encoded| {
+            Encoded::with(request, Form::Release, |encoded| {
                 self.call.keys.extend(&encoded.keys);
                 self.call.values.extend(&encoded.values);
             });

@@ -24,6 +24,8 @@ pub(super) enum Form {
     Alone,
     /// As one packed value in a batch.
     Entry,
+    /// As one plain value in a batch. A release has no deadline, so that whole value can be reused.
+    Release,
     /// As two plain values in a batch, plus packed details.
     Row,
 }
@@ -76,8 +78,7 @@ impl Encoded {
         let key_count = operation.keys(&self.main_key, |key| self.keys.push(key));
         match form {
             Form::Alone => operation.pack(&mut self.packed),
-            // A release has no deadline, so its whole value can be reused.
-            Form::Entry if matches!(operation, Operation::Release { .. }) => {
+            Form::Release => {
                 operation.pack_entry(key_count, &mut self.packed);
                 self.values.push(&[self.packed.bytes()]);
             }
@@ -129,8 +130,12 @@ mod tests {
     fn previous_request_changes_no_encoding() {
         let all =
             [(1, 5, 1 << 50), (1, 5, 0), (1, 5, u64::MAX), (1, 500, 0), (2, 5, 0)].map(operations).concat();
-        let forms = [Form::Alone, Form::Entry, Form::Row];
-        let all: Vec<_> = all.iter().flat_map(|operation| forms.map(|form| (operation, form))).collect();
+        let forms = |operation: &Operation| match operation {
+            Operation::Release { .. } => [Form::Alone, Form::Release, Form::Row],
+            _ => [Form::Alone, Form::Entry, Form::Row],
+        };
+        let all: Vec<_> =
+            all.iter().flat_map(|operation| forms(operation).map(|form| (operation, form))).collect();
         let pairs = all.iter().flat_map(|previous| all.iter().map(move |next| (previous, next)));
 
         for (&(previous, previous_form), &(next, form)) in pairs {
