@@ -145,11 +145,10 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
     let Some(client) = watcher.client() else { return Ok(()) };
 
     // Copy the records, because the client that has admitted a node may have exited before it
-    // could. The search scans all keys too, so both share their round trips. The copy goes first,
-    // because its test of the permission also keeps the search out of the `ACL LOG` of Redis 7.
-    let (copied, found) = tokio::join!(biased; client.copy_periods(), client.lock_without_spare_node());
+    // could. The search scans all keys too, so both share their round trips.
+    let (copied, found) = tokio::join!(client.copy_periods(), client.lock_without_spare_node());
     match copied {
-        Ok(()) => await_long_locks(client, found, started, limit).await,
+        Ok(()) => {}
         // Clients with the same configuration start no periods, but those of another user may.
         Err(PeriodError::CannotList { nodes, .. }) => {
             if nodes.iter().any(|node| node.kind == NodeErrorKind::Denied) {
@@ -159,14 +158,15 @@ async fn prepare_restart(watcher: &Watcher, started: Instant, limit: Duration) -
                 );
             }
 
-            // The nodes that could be searched may still have shown a lock in danger.
-            if !matches!(found, Ok(Some(_))) {
+            // The search is incomplete anyway, so wait only for a lock that it has found.
+            if found.is_err() {
                 return Ok(());
             }
-            await_long_locks(client, found, started, limit).await
         }
-        Err(error) => Err(periods::not_copied(&error)),
+        Err(error) => return Err(periods::not_copied(&error)),
     }
+
+    await_long_locks(client, found, started, limit).await
 }
 
 /// Waits until each lock that outlasts a quarantine has a node to spare. `found` is the result of the

@@ -37,6 +37,9 @@ impl Inspector {
     /// the release of a long step or a takeover delay, and refuses the lock until its next use removes
     /// the key. Like [`list`](Self::list), this scans all keys.
     ///
+    /// It finds none without the Redis permission `+scan`. Redis 6 cannot test that permission
+    /// without logging a refusal, so there only the user `default` searches.
+    ///
     /// # Errors
     /// [`ListError`] if no quorum replies.
     pub async fn stray_keys(&self) -> Result<Vec<(LockName, Arc<str>)>, ListError> {

@@ -201,4 +201,7 @@ pub struct Identity {
     pub(crate) processes: Vec<Incarnation>,
     /// The state of the restart guard on etcd and ZooKeeper. `None` on other stores.
     pub(crate) id_status: Option<IdStatus>,
+    /// Whether a list could leave a refusal in the server's security log, because the permission
+    /// cannot be tested first.
+    pub(crate) may_log_refused_list: bool,
 }

@@ -52,7 +52,7 @@ impl Shard {
             instance: session.id.clone(),
             roster,
             processes: vec![session.process_at_address],
-            id_status: None,
+            ..Identity::default()
         })
     }
 

@@ -64,15 +64,8 @@ impl RedisNode {
     pub(super) fn session(&self) -> Result<Arc<Session>, NodeError> {
         match &*self.state.connectivity.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
-            other => Err(self.no_session(other)),
-        }
-    }
-
-    #[cold]
-    fn no_session(&self, state: &ConnectionState<Session>) -> NodeError {
-        match state {
-            ConnectionState::Disconnected(failure) => self.down(failure),
-            _ => self.still_connecting(),
+            ConnectionState::Connecting => Err(self.still_connecting()),
+            ConnectionState::Disconnected(failure) => Err(self.down(failure)),
         }
     }
 
@@ -108,13 +101,14 @@ impl Node for RedisNode {
                 session.discard_readings();
             }
 
-            match &session.first_probe {
+            let identity = match &session.first_probe {
                 // Reuse the handshake's probe only if it was sent after this call began. A floor is
                 // computed from the probe's counter bound, so the result must not be older than the
                 // call.
-                Some((sent, identity)) if *sent > called_at => Ok(identity.clone()),
-                _ => self.probe_session(&session).await,
-            }
+                Some((sent, identity)) if *sent > called_at => identity.clone(),
+                _ => self.probe_session(&session).await?,
+            };
+            Ok(Identity { may_log_refused_list: list::may_log_refusal(&self, &session), ..identity })
         })
     }
 

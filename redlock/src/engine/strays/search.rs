@@ -21,6 +21,12 @@ pub(crate) async fn find(driver: &Driver, max_ttl: Duration) -> Result<Vec<(Lock
         return Ok(Vec::new());
     }
 
+    // Operators alert on refusals, and a routine report must not cause one.
+    let mut servers = (0..quorum.nodes()).filter_map(|node| driver.checks.passed(node));
+    if servers.any(|server| server.identity.may_log_refused_list) {
+        return Ok(Vec::new());
+    }
+
     let is_on_minority = |owner, contents: &[Content]| {
         let nodes = contents.iter().filter(|node| node.keys().iter().any(|key| key.owner == owner)).count();
         (nodes > 0 && !quorum.blocked_by(nodes)).then_some(Duration::ZERO)

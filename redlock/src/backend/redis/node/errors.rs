@@ -48,11 +48,13 @@ impl RedisNode {
     }
 
     /// The error for a request that arrives during the first attempt to connect.
+    #[cold]
     pub(super) fn still_connecting(&self) -> NodeError {
         self.not_connected(&self.state.dialer.describe_first_attempt()).with_cause(Cause::FirstAttempt)
     }
 
     /// The error for a request that arrives after a connection has failed.
+    #[cold]
     pub(super) fn down(&self, failure: &Fault) -> NodeError {
         // Report a permanent failure, such as a wrong password, as it is.
         if !failure.kind.is_transient() {

@@ -1,6 +1,7 @@
 //! Finds the locks of a server, for [`Node::list`](crate::node::Node::list).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
@@ -45,28 +46,32 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
     })
 }
 
-/// Whether the ACL certainly forbids `SCAN`. Only Redis 7 and later can tell without trying it.
-///
-/// Periods are listed without an operator's request, so this keeps a refusal out of the `ACL LOG`.
-/// A list of locks saves that round trip, unless a test is under way or has found a refusal.
+/// Whether the ACL certainly forbids `SCAN`. Asking first keeps a refusal out of the `ACL LOG`.
 async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> bool {
-    if acl::is_expected("+scan", &node.state.config) || !is_at_least(&session.server.compatible, (7, 0)) {
+    if !can_test_permissions(session) {
         return false;
     }
 
-    let test = || preflight::is_denied(&node.state, session, vec!["SCAN".into(), "0".into()]);
-    if matches!(listed, Listed::Locks) {
-        let may_be_denied = session.is_scan_denied.try_lock().map_or(true, |is_denied| *is_denied);
-        return may_be_denied && test().await;
+    // Periods are listed without an operator's request, and maybe long after the last test. The
+    // permission may have been revoked since.
+    let trusts_last_test = matches!(listed, Listed::Locks) || acl::is_expected("+scan", &node.state.config);
+    if trusts_last_test && session.may_scan.load(Ordering::Relaxed) {
+        return false;
     }
 
     // Never wait for another caller's test, because its future may not be polled meanwhile.
-    let latest = session.is_scan_denied.try_lock();
-    let is_denied = test().await;
-    if let Ok(mut latest) = latest {
-        *latest = is_denied;
-    }
+    let is_denied = preflight::is_denied(&node.state, session, preflight::scan_command()).await;
+    session.may_scan.store(!is_denied, Ordering::Relaxed);
     is_denied
+}
+
+/// Whether only an attempt can show if the user may list keys.
+pub(super) fn may_log_refusal(node: &RedisNode, session: &Session) -> bool {
+    !can_test_permissions(session) && !acl::is_expected("+scan", &node.state.config)
+}
+
+fn can_test_permissions(session: &Session) -> bool {
+    is_at_least(&session.server.compatible, (7, 0))
 }
 
 /// Fetches the page at `cursor`. All pages use the same session, because a cursor is only valid in

@@ -135,8 +135,8 @@ fn new_session(config: &RedisConfig, connection: &Arc<Connection>, facts: Facts,
         marker,
         aof,
         first_probe: probe,
+        may_scan: permissions.as_ref().is_some_and(preflight::allows_scan).into(),
         preview: Mutex::new(permissions.map(|permissions| Preview { clocks, permissions, readings })),
-        is_scan_denied: false.into(),
     }
 }
 

@@ -58,12 +58,24 @@ pub(crate) struct Preview {
     pub(crate) readings: Option<Readings>,
 }
 
-/// The commands that an examination sends only if they are permitted.
-fn optional_commands() -> [Vec<Value>; 2] {
+/// The commands that are sent only if they are permitted. In this order, the first two share a call
+/// of the handshake.
+fn optional_commands() -> [Vec<Value>; 3] {
     [
         vec!["CONFIG".into(), "GET".into(), "appendfsync".into()],
+        scan_command(),
         vec!["ACL".into(), "GETUSER".into(), "default".into()],
     ]
+}
+
+/// The command with which the permission `+scan` is tested.
+pub(crate) fn scan_command() -> Vec<Value> {
+    vec!["SCAN".into(), "0".into()]
+}
+
+/// Whether the result for the [`optional_commands`] shows that the user may run `SCAN`.
+pub(crate) fn allows_scan(permissions: &Checked) -> bool {
+    matches!(permissions.may.as_deref(), Some([_, check::May::Yes, _]))
 }
 
 /// Checks which of the optional commands the user may run, for a [`Preview`]. This does not load a
@@ -117,7 +129,7 @@ impl EarlyReplies {
         settings: &SettingReplies,
     ) -> Option<(Checked, Option<Readings>)> {
         let may = self.checked.as_ref()?.may.as_deref();
-        let optional = may.and_then(<[_]>::last_chunk::<2>).map(Vec::from);
+        let optional = may.and_then(<[_]>::last_chunk::<3>).map(Vec::from);
         let permissions = Checked { refusal: None, may: optional };
 
         let readings = self.readings(state, server, settings, &CheckResult::ScriptReply(permissions.clone()));
@@ -139,7 +151,7 @@ impl EarlyReplies {
         }
         let settings = Settings::of(settings, &may_read_settings);
 
-        let open = match permissions::may_send(config, permissions, 1, ACL_GETUSER) {
+        let open = match permissions::may_send(config, permissions, 2, ACL_GETUSER) {
             _ if !self.needs_user => None,
             Ok(()) => Some(self.user?.map(|user| user.is_open)),
             Err(why) => Some(Err(why)),

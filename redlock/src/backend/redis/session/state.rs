@@ -68,9 +68,8 @@ pub(crate) struct Session {
     pub(crate) first_probe: Option<(Instant, Identity)>,
     /// Readings from the handshake. The first preflight check consumes them.
     pub(crate) preview: Mutex<Option<Preview>>,
-    /// Whether the latest list of periods has found that `+scan` is missing. It is locked during that
-    /// test.
-    pub(crate) is_scan_denied: tokio::sync::Mutex<bool>,
+    /// Whether the handshake, or a later test, has found that the user may run `SCAN`.
+    pub(crate) may_scan: AtomicBool,
 }
 
 impl Session {

@@ -187,3 +187,17 @@ async fn request_of_an_earlier_connection_is_not_repeated() {
 
     assert!(node.retry_on_noscript(&earlier, || acquire(&node)).await.is_err());
 }
+
+#[tokio::test]
+async fn list_does_not_wait_for_one_that_is_not_polled() {
+    let server = FakeRedis::start().await;
+    server.reply("SCAN 0", &format!("*2\r\n{}{}", bulk("0"), array(&[])));
+    let node = connect(server.config().restart_guard(false)).await;
+
+    // The server shows no permissions in the handshake, so both lists begin by testing `SCAN`.
+    let mut unpolled = Arc::clone(&node).list_periods(PeriodScope::OwnPrefix);
+    assert!(unpolled.as_mut().now_or_never().is_none());
+
+    in_time(Arc::clone(&node).list()).await.unwrap();
+    in_time(unpolled).await.unwrap();
+}

@@ -38,7 +38,7 @@ pub(super) async fn examine_default_user(
         return DefaultUserReadings::default();
     }
 
-    let user = match permissions::may_send(&state.config, permissions, 1, ACL_GETUSER) {
+    let user = match permissions::may_send(&state.config, permissions, 2, ACL_GETUSER) {
         Ok(()) => default_user(connection).await,
         Err(why) => Err(why),
     };
