@@ -117,7 +117,8 @@ impl Args {
 
 /// Makes sure that the next restart loses no record of `--once-per`, and closes the client.
 async fn finish(locks: Locks, records: RecordSearch) -> Result<ExitCode, CliError> {
-    let copied = if records.needs_copy().await { locks.copy_periods().await } else { Ok(()) };
+    // `LocksBuilder::init` copies only after a change, and merely logs a failure.
+    let copied = if records.needs_copy(locks.nodes()).await { locks.copy_periods().await } else { Ok(()) };
 
     // A ZooKeeper would otherwise keep the session until its timeout.
     locks.shutdown(SHUTDOWN_TIMEOUT).await;

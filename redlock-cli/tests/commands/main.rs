@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 #![cfg_attr(not(linux_side), allow(dead_code, unused_imports, reason = "the tests that need Linux use them"))]
 
+mod acl_log;
 mod addresses;
 mod advice;
 mod cold_start;
@@ -18,6 +19,7 @@ mod first_list;
 mod full_directory;
 mod hints;
 mod init;
+mod init_scans;
 mod json;
 mod list;
 mod long_keys;
