@@ -37,6 +37,8 @@ pub(crate) struct LockSession {
     /// Whether any extension was allowed to create a key.
     may_be_restored: bool,
     valid_until: Instant,
+    /// Whether a node has deducted time from `valid_until`.
+    pub(super) is_shortened: bool,
     /// The furthest end of validity that any round has asked for, whether or not the round
     /// succeeded.
     requested_until: Instant,
@@ -126,6 +128,7 @@ impl LockSession {
             begun: 0,
             may_be_restored: false,
             valid_until: Instant::from_nanos(0),
+            is_shortened: false,
             requested_until: Instant::from_nanos(0),
             release: ReleaseState::NotStarted,
             releases: None,
@@ -324,6 +327,7 @@ impl LockSession {
         );
 
         let is_extension = matches!(round.kind, Kind::Extend { .. });
+        let is_shortened = !round.deduction.is_zero();
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
 
@@ -345,7 +349,10 @@ impl LockSession {
 
         // An extension may request less time than remains. Nodes never shorten a key's TTL, so keep
         // the longer validity.
-        self.valid_until = self.valid_until.max(valid_until);
+        if valid_until > self.valid_until {
+            self.valid_until = valid_until;
+            self.is_shortened = is_shortened;
+        }
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
 

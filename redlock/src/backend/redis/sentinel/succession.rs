@@ -217,3 +217,53 @@ fn lacks_marker(state: &SentinelState) -> bool {
         state.node.connectivity.now().session().is_some_and(|session| session.marker.marker().is_some());
     !is_marked && !state.failover.succession().evidence.may_get_marker(&state.node.protections)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::backend::redis::RedisConfig;
+    use crate::backend::redis::tests::server::*;
+    use crate::protocol::safety::failover::succession::Naming;
+
+    /// The state of a client whose only sentinel has named the master at `START`.
+    fn proven_at_start(env: &Arc<ManualEnv>) -> SentinelState {
+        let config = RedisConfig::sentinel("main", [local(1).to_string()]).unwrap();
+        let state = sentinel_state(&start_node(config, Arc::clone(env)));
+
+        let mut succession = state.failover.succession();
+        succession.evidence.record_listed_sentinels(1);
+        succession.evidence.follow(vec![local(2)], START);
+        succession.evidence.record_naming(Naming {
+            sentinel: "a".to_owned(),
+            is_listed: true,
+            group_size: 1,
+            master: local(2),
+            replicas: None,
+            asked_at: START,
+        });
+        drop(succession);
+        state
+    }
+
+    #[tokio::test]
+    async fn grant_that_uses_up_its_leeway_gets_time_for_a_new_proof() {
+        let env = ManualEnv::new();
+        let state = proven_at_start(&env);
+        let mut needed = NeededProof {
+            as_of: START + 2 * SECOND,
+            leeway_ends_at: START + 3 * SECOND,
+            patience: SECOND,
+            give_up_at: Some(START + SECOND),
+        };
+        assert_eq!(prove(&state, &mut needed), Some(2 * SECOND));
+
+        // The grant waits for a replica.
+        env.advance(2 * SECOND);
+        assert_eq!(prove(&state, &mut needed), None);
+
+        assert!(!needed.is_overdue(START + 2 * SECOND));
+        assert!(needed.is_overdue(START + 3 * SECOND));
+    }
+}

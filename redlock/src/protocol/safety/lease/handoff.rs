@@ -146,7 +146,11 @@ impl LeaseMachine {
         }
 
         let remaining = self.session.valid_until().saturating_since(now);
-        let has_enough_validity = self.terms.ttl >= terms.ttl && remaining >= terms.ttl.get() / 2;
+
+        // The previous holder may have accepted a deduction that this one cannot afford.
+        let needs_whole_ttl = self.session.is_shortened && terms.needs_whole_ttl();
+        let needed = if needs_whole_ttl { terms.ttl.get() } else { terms.ttl.get() / 2 };
+        let has_enough_validity = self.terms.ttl >= terms.ttl && remaining >= needed;
 
         // Adopt the new terms even if the hold cannot begin yet, so that the extension requests the
         // new TTL.

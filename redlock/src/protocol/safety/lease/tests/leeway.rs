@@ -67,3 +67,34 @@ fn long_step_stays_covered() {
     // The keys stay for the step and a quarter of the TTL.
     assert_eq!([3_500, 6_500, 27_500, 60_000].map(leeway), [SPARE, SECOND, Duration::ZERO, Duration::ZERO]);
 }
+
+/// A lease that a node has granted with this deduction, and whose first holder has offered it.
+fn offered_with(deduction: Duration) -> LeaseMachine {
+    let quorum = Quorum::majority(1).unwrap();
+    let (mut lease, Acquire { round, .. }) =
+        LeaseMachine::acquire(quorum, Protections::default(), DriftFactor::DEFAULT, PLAIN, None, at(0));
+    let vote = VoteEvent { deduction, ..grant_of(round, 0, Some(KeyEffect::Key(None))) };
+    for event in [Event::Vote(vote), Event::Conclude { round, may_acquire: true }, Event::Deliver] {
+        let _ = lease.handle(event, at(0));
+    }
+
+    assert_eq!(lease.handle(end_beside_waiter(0), at(0)).outcome, OFFER);
+    lease
+}
+
+#[test]
+fn handoff_restores_the_whole_ttl_for_a_holder_that_needs_it() {
+    let begin = |lease: &mut LeaseMachine, terms| lease.handle(Event::Begin(terms), at(0)).outcome;
+    assert_eq!(begin(&mut offered_with(SPARE), PLAIN), Outcome::Done);
+
+    let with_long_margin = Terms { stop_margin: 6 * SECOND, ..PLAIN };
+    let without_renewals = Terms { renew_limit: Some(Duration::ZERO), ..PLAIN };
+    for terms in [with_long_margin, without_renewals] {
+        assert_eq!(begin(&mut offered_with(Duration::ZERO), terms), Outcome::Done);
+
+        let mut lease = offered_with(SPARE);
+        assert_eq!(begin(&mut lease, terms), Outcome::NeedsExtension);
+        renew(&mut lease, 0);
+        assert_eq!(begin(&mut lease, terms), Outcome::Done);
+    }
+}
