@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests run in real time")]
 
 pub mod conformance;
+pub mod deductions;
 pub mod faulty;
 pub mod lease;
 pub mod pure;

@@ -119,6 +119,9 @@ pub struct LocksBuilder {
 enum Source {
     /// A node that the caller has started.
     Ready(Arc<dyn Node>),
+    /// A node of a test, which the engine trusts as it does a built-in one.
+    #[cfg(feature = "testing")]
+    Unwrapped(Arc<dyn Node>),
     /// A URL, which is parsed when the builder connects.
     Url(String),
     /// The settings of a backend.

@@ -12,6 +12,7 @@
 //! | `operators/` | change the node set, edit lists, move addresses, restart servers, run `init` and `wait`, and follow the advice in messages |
 //! | `recovery.rs` | ends every run: the service must return by itself |
 //! | `strays.rs` | lets nodes miss the releases of long keys, which must disappear afterwards |
+//! | `deductions.rs` | lets nodes shorten the validity of their grants, as behind Sentinel |
 //! | `address.rs` | connects a process to the server behind an address |
 //! | `reader.rs`, `eager.rs` | run the callbacks of `Node::submit`, also before it returns |
 //! | `spy.rs`, `watched.rs` | report requests at the client and at the node |
@@ -38,6 +39,7 @@
 
 mod address;
 mod call;
+mod deductions;
 mod eager;
 mod event;
 mod faults;

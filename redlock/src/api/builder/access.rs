@@ -193,6 +193,8 @@ impl LocksBuilder {
     pub(super) fn node_configs(&self) -> impl Iterator<Item = NodeConfig> {
         self.nodes.iter().filter_map(|source| match source {
             Source::Ready(_) => None,
+            #[cfg(feature = "testing")]
+            Source::Unwrapped(_) => None,
             Source::Url(url) => self.config_of_url(url).ok(),
             Source::Config(config) => Some(self.with_access(config.clone())),
         })

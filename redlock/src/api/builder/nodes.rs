@@ -97,6 +97,12 @@ impl LocksBuilder {
         self
     }
 
+    #[cfg(feature = "testing")]
+    pub(crate) fn unwrapped_node(mut self, node: Arc<dyn Node>) -> Self {
+        self.nodes.push(Source::Unwrapped(node));
+        self
+    }
+
     /// Adds a node in this process, for locks between tasks and threads. It belongs to this `Locks`
     /// alone and is dropped with it.
     #[cfg(feature = "memory")]

@@ -81,6 +81,11 @@ impl LocksBuilder {
                     nodes.push(UserNode::wrap(node, env));
                     continue;
                 }
+                #[cfg(feature = "testing")]
+                Source::Unwrapped(node) => {
+                    nodes.push(Arc::clone(node));
+                    continue;
+                }
                 Source::Url(url) => self.config_of_url(url).map_err(|error| error.at_node(index))?,
                 Source::Config(config) => {
                     self.refuse_other_prefix(config)?;

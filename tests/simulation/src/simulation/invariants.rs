@@ -6,6 +6,7 @@
 //! | exclusive work | No rival starts during a step that `remaining()` has covered, before the work's destructor has run, or within the takeover delay of work that was cut short. Only keys that the nodes have lost or expired excuse that |
 //! | steps | No rival starts during a step's stated time, unless the nodes have lost the keys. No release or handoff comes while it runs, or within that time after it was abandoned |
 //! | long steps, bounded validity | No rival starts during a long step's stated time, unless its holder has stopped renewing and a node has lost the key since. No validity exceeds `max_ttl` |
+//! | promised validity | If nodes shorten their grants, a quorum still vouches for each guard's validity and its takeover delay |
 //! | true cancellation | Only a loss cancels a step that keeps to its time, and a step on an inner lock gets the outer validity. Other work is cancelled only at its margin, or after a grace that follows its last step |
 //! | stop margin, margin kept | No step begins within the stop margin, and other work is dropped there unless it has a clean-up. A hold that ends within the margin is not released before its validity ends |
 //! | clock steps, standstill | Clocks that are all set back excuse nothing. If they are all set ahead, two holders need one that has not noticed it, and one that has not watched. A suspended holder keeps no lock that a rival has had |
@@ -109,6 +110,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("as requested", Box::new(holds::as_requested)),
         ("tokens", holds::tokens()),
         ("validity", Box::new(holds::validity)),
+        ("promised validity", Box::new(holds::promised_validity)),
         ("return of the lost", holds::return_of_the_lost()),
         ("told in time", Box::new(holds::told_in_time)),
         ("heard", holds::heard()),

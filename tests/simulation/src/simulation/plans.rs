@@ -125,6 +125,9 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     {
         setting.features.push(Feature::LatePolls);
     }
+    if seed % 53 >= 50 && of(seed).name == mixed::PLAN.name {
+        setting.features.push(Feature::Deductions);
+    }
     if seed % 29 > 13 && of(seed).name == mixed::PLAN.name && setting.has(Feature::OncePer) {
         setting.features.push(Feature::RetryFailed);
     }

@@ -22,6 +22,7 @@ const ALL: &[&str] = &[
     "a reply inside submit",
     "an error inside submit",
     "a request handed back",
+    "a validity shortened",
     "split vote",
     "raise round",
     "stale refusal",

@@ -4,6 +4,7 @@
 //! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one
 //! alone.
 
+mod deductions;
 mod mutants;
 
 use std::collections::BTreeSet;

@@ -13,6 +13,7 @@ use super::{Rule, Verdict, forbid};
 use crate::simulation::call::{Action, CallResult};
 use crate::simulation::event::{Asked, Event};
 use crate::simulation::scene::{Hold, Scene};
+use crate::simulation::workload::Feature;
 
 /// The hold that begins with this event.
 pub(super) fn begun<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &'a Hold)> {
@@ -148,6 +149,26 @@ pub(super) fn validity(scene: &Scene, event: &Event<'_>) -> Verdict {
     forbid(!is_valid, || {
         format!("client {} was handed {:?}, which is {:?}", hold.client, hold.name, hold.held.state())
     })
+}
+
+/// No guard is valid for longer than a quorum has promised, less its takeover delay.
+pub(super) fn promised_validity(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let is_due = matches!(event, Event::Acquired { .. } | Event::Heard(..) | Event::Tick);
+    if !is_due || !scene.setting.has(Feature::Deductions) {
+        return Ok(());
+    }
+
+    for (_, hold) in scene.open_holds().filter(|(_, hold)| hold.held.is_valid()) {
+        let needed = hold.held.valid_until() + scene.request_of(hold).takeover_delay;
+        for owner in &hold.owners {
+            let promises = scene.leases[owner].promised_until.values();
+            let count = promises.filter(|&&until| until >= needed).count();
+            forbid(count < scene.quorum_of(hold.process), || {
+                format!("client {} holds {:?} for a time that {count} nodes promised", hold.client, hold.name)
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// A hold that was invalid once never becomes valid again.

@@ -1,6 +1,6 @@
 //! The leases that processes have requested, and the locks that callers got.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ pub(crate) struct Lease {
     pub(crate) sent: Instant,
     /// The members that have granted it.
     pub(crate) granted_by: BTreeSet<usize>,
+    /// By address: the end of the time that a deducting node has promised, by the client's clock.
+    pub(crate) promised_until: BTreeMap<usize, Instant>,
     /// The fencing counters that came with those grants.
     pub(crate) counters: Vec<u64>,
     /// The servers of the other fleet that have granted it.
@@ -387,6 +389,7 @@ impl Scene {
                     name: asked.name.clone(),
                     sent: asked.sent,
                     granted_by: BTreeSet::new(),
+                    promised_until: BTreeMap::new(),
                     counters: Vec::new(),
                     foreign_grants: BTreeSet::new(),
                     fleets: BTreeSet::new(),

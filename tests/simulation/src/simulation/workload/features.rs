@@ -136,6 +136,8 @@ pub(crate) enum Feature {
     Transfers,
     /// Takeover delays far exceed the longest TTL, and nodes miss the releases of such locks.
     LongDelays,
+    /// Nodes take time off the validity of their grants, as behind Sentinel.
+    Deductions,
 }
 
 impl Feature {

@@ -146,11 +146,15 @@ impl World {
             builder = builder.start_without_quorum();
         }
         let list = self.ledger.now().scene.list_of(process).clone();
-        for address in list.addresses {
-            let address = Address::new(address, &self.resolver, env, &self.clients[client].ways);
+        for number in list.addresses {
+            let address = Address::new(number, &self.resolver, env, &self.clients[client].ways);
             let spy = Spy::new(address, Some(process), group, self);
             self.add_spy(&spy);
-            builder = builder.node(spy);
+            builder = if self.setting.has(Feature::Deductions) {
+                self.add_deducting_node(builder, spy, client, number)
+            } else {
+                builder.node(spy)
+            };
         }
         builder.node_set(list.number as u64)
     }
