@@ -32,10 +32,8 @@
 //! # Switches and tests
 //! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the
 //! scenarios in the same table row fail on real servers. `cargo chaos mutants` shows which one. The
-//! simulation fails too, except for these switches, whose faults it cannot cause:
-//! `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`,
-//! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover`,
-//! `no_successor` and `one_store`.
+//! simulation fails too if it can cause the fault: `tests/simulation/src/simulation/known_seeds.rs`
+//! has a seed for each such switch.
 //!
 //! `./run-tests --all TEST` runs a test. Debug builds also assert the invariants of leases, rounds
 //! and verdicts at each transition, so every simulated run checks them.

@@ -5,8 +5,6 @@
 //! [`scripts`]. [`script_reply`] parses the result. [`reasons`] recognises the errors that prove
 //! that nothing has changed, and [`failure`] words them.
 
-#[cfg(feature = "testing")]
-pub(super) mod bench;
 pub(super) mod call_id;
 mod counter_value;
 pub(super) mod failure;
