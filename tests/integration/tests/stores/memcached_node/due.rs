@@ -98,9 +98,8 @@ fn several_servers_share_locks_as_due_shares_them() {
 
 #[test]
 fn one_address_is_one_server_with_a_guard() {
-    let (server, _) = server();
-    let config = MemcachedConfig::sharded([server.address()]).unwrap();
-    assert_eq!(config, MemcachedConfig::from_url(&server.url()).unwrap());
+    let config = MemcachedConfig::sharded(["a.test:11211"]).unwrap();
+    assert_eq!(config, MemcachedConfig::from_url("memcached://a.test:11211").unwrap());
     assert!(!config.is_sharded());
 }
 

@@ -113,13 +113,18 @@ fn each_missing_permission_is_named_and_fails_the_build() {
         ("-pttl", "PTTL"),
         ("-pexpire", "PEXPIRE"),
         ("-evalsha", "EVALSHA"),
+        ("resetkeys ~redlock:*", "SET on keys #redlock:aux:*, GET on keys #redlock:aux:*"),
     ] {
-        let url = user(&server, "locker", "pw", &[change]);
+        let url = user(&server, "locker", "pw", &Vec::from_iter(change.split(' ')));
         let (findings, text) = refused(builder([url]));
         let [finding] = findings.as_slice() else { panic!("{text}") };
         assert_eq!(finding.text(), format!("does not allow user locker: {expected}"));
         assert!(text.contains("ACL SETUSER"), "{text}");
     }
+
+    // With another prefix, the lock keys are the denied ones.
+    let (_, text) = refused(builder([user(&server, "locker", "pw", &[])]).prefix("billing"));
+    assert!(text.contains("SET on keys billing:*") && !text.contains("#redlock"), "{text}");
 }
 
 #[test]
@@ -138,21 +143,6 @@ fn disabled_command_is_told_from_a_denied_one() {
     let (findings, text) = refused(builder([server.admin_url()]));
     let [_, denied] = findings.as_slice() else { panic!("{text}") };
     assert_eq!(denied.advice(), Some("ACL SETUSER default +pttl"));
-}
-
-#[test]
-fn keys_that_are_not_allowed_are_named() {
-    let server = RedisServer::start().unwrap();
-    let url = user(&server, "locker", "pw", &["resetkeys", "~redlock:*"]);
-    let (findings, _) = refused(builder([url]));
-    assert_eq!(
-        findings[0].text(),
-        "does not allow user locker: SET on keys #redlock:aux:*, GET on keys #redlock:aux:*"
-    );
-    // With another prefix, the lock keys are the denied ones.
-    let url = user(&server, "locker", "pw", &[]);
-    let (_, text) = refused(builder([url]).prefix("billing"));
-    assert!(text.contains("SET on keys billing:*") && !text.contains("#redlock"), "{text}");
 }
 
 #[test]

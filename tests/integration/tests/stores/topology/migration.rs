@@ -6,29 +6,15 @@ use redlock_testkit::redis_kind::RedisKind;
 use super::*;
 
 #[test]
-fn moved_request_is_resent_to_the_new_master() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    let lock = &names(&cluster)[0];
-    let slot = cluster.slot(&format!("redlock:{lock}")).unwrap();
-    // Each operation gets its own node, which has not seen the move.
-    let nodes: Vec<_> = (0..4).map(|_| connected(of_cluster(&cluster))).collect();
-    cluster.begin_migration(slot, 0, 2).unwrap();
-    cluster.finish_migration(slot, 0, 2).unwrap();
-    assert!(is_granted(&acquire(&nodes[0], lock, 1)));
-    assert!(is_granted(&extend(&nodes[1], lock, 1, 300_000)));
-    assert!(look(&nodes[2], lock).held);
-    assert!(release(&nodes[3], lock, 1).unwrap().was_held);
-    assert_eq!(cluster.lock_keys().unwrap(), vec![Vec::<String>::new(); 3]);
-}
-
-#[test]
-fn migrating_slot_refuses_free_names_without_effect() {
+fn requests_are_refused_during_a_migration_and_resent_after_it() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let lock = &names(&cluster)[0];
     let other = format!("x{{redlock:{lock}}}");
     let slot = cluster.slot(&format!("redlock:{lock}")).unwrap();
     assert_eq!(cluster.slot(&format!("redlock:{other}")).unwrap(), slot);
     let node = connected(of_cluster(&cluster));
+    let unaware: Vec<_> = (0..4).map(|_| connected(of_cluster(&cluster))).collect();
+
     cluster.begin_migration(slot, 0, 1).unwrap();
     for _ in 0..3 {
         let error = acquire(&node, &other, 1).unwrap_err();
@@ -36,7 +22,15 @@ fn migrating_slot_refuses_free_names_without_effect() {
         assert!(error.to_string().contains("ASK"), "{error}");
     }
     assert_eq!(cluster.lock_keys().unwrap(), vec![Vec::<String>::new(); 3]);
+
+    // Each operation gets its own node, which has not seen the move.
     cluster.finish_migration(slot, 0, 1).unwrap();
+    assert!(is_granted(&acquire(&unaware[0], lock, 1)));
+    assert!(is_granted(&extend(&unaware[1], lock, 1, 300_000)));
+    assert!(look(&unaware[2], lock).held);
+    assert!(release(&unaware[3], lock, 1).unwrap().was_held);
+    assert_eq!(cluster.lock_keys().unwrap(), vec![Vec::<String>::new(); 3]);
+
     // The last refusal has started a refresh of the slots, which may still name the old master.
     acquire_eventually(&node, &other, 1);
     assert_eq!(cluster.master(1).lock_keys().unwrap(), [format!("redlock:{other}")]);

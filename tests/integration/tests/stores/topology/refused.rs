@@ -9,7 +9,7 @@ use redlock::testing::servers::RedisFleet;
 use super::*;
 
 /// Locks by a configuration file, or why there are none.
-fn configured(text: &str) -> Result<Locks, BuildError> {
+pub(super) fn configured(text: &str) -> Result<Locks, BuildError> {
     let builder = Config::from_toml_str(text, Path::new("etc.toml")).unwrap().into_builder().unwrap();
     block_on(with_timeouts(builder).ttl(LIMIT).build())
 }
@@ -24,21 +24,6 @@ fn independent_masters_are_refused_with_advice() {
     let text = error.to_string();
     assert!(text.contains("[lock.redlock]") && text.contains("cluster_enabled:0"), "{text}");
     assert!(text.contains(&addrs[0]), "{text}");
-}
-
-#[test]
-fn a_table_with_a_master_name_locks_behind_sentinels() {
-    let sentinels =
-        steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
-    let text = format!(
-        "[lock.redis]\naddrs = {:?}\nprefix = 'a'\nrestartGuard = false\n\
-         masterName = 'mymaster'\npassword = 'mast3r'\nsentinelPassword = 'w4tcher'\ndb = 3",
-        sentinels.sentinel_addresses()
-    );
-    let locks = configured(&text).unwrap();
-    let guard = block_on(locks.lock("a").acquire()).unwrap();
-    assert!(info(sentinels.server(0), "keyspace").contains("db3:keys="));
-    block_on(guard.release()).unwrap();
 }
 
 #[test]

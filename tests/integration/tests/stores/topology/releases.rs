@@ -6,7 +6,7 @@ use redlock::LocksBuilder;
 use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, wrapper};
 use redlock_testkit::support::SHORT_TTL;
 
-use super::switchover::{await_replicas, slow_sentinels};
+use super::switchover::{await_replicas, promote_replica, slow_sentinels};
 use super::*;
 
 fn shut_down(locks: &Locks) {
@@ -61,8 +61,7 @@ fn release_follows_the_sentinels_if_the_replica_has_refused_it() {
     eventually("it is replicated", || new.lock_keys().unwrap().len() == 1);
 
     new.command(&["ACL", "SETUSER", "locker", "-script"]).unwrap();
-    new.promote().unwrap();
-    await_replicas(group.server(0), 1);
+    promote_replica(&group);
     block_on(guard.release()).unwrap();
 
     // Without the old master, the client must ask the sentinels.
@@ -97,8 +96,7 @@ fn period_given_back_in_a_failover_is_unconfirmed_and_repeated() {
     block_on(acquire("before").give_back_period()).unwrap();
     let guard = acquire("during");
 
-    group.server(1).promote().unwrap();
-    await_replicas(group.server(0), 1);
+    promote_replica(&group);
     delay_replies(group.server(1));
 
     let error = block_on(guard.give_back_period()).unwrap_err();
@@ -117,8 +115,7 @@ fn success_in_a_failover_is_unconfirmed_and_repeated() {
     block_on(block_on(job("before").acquire()).unwrap().mark_succeeded()).unwrap();
     let guard = block_on(job("during").ttl(SHORT_TTL).acquire()).unwrap();
 
-    group.server(1).promote().unwrap();
-    await_replicas(group.server(0), 1);
+    promote_replica(&group);
     delay_replies(group.server(1));
 
     let error = block_on(guard.mark_succeeded()).unwrap_err();
@@ -167,8 +164,7 @@ impl wrapper::NodeWrapper for PromoteBeforeWrite {
     ) -> NodeFuture<Option<PeriodRecord>> {
         let Self(node, group) = &*self;
         if request.write.is_some() {
-            group.server(1).promote().unwrap();
-            await_replicas(group.server(0), 1);
+            promote_replica(group);
         }
         Arc::clone(node).period(scope, request)
     }

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 
 use redlock_testkit::hostile::{HostileServer, Treatment};
 
+use super::refused::configured;
 use super::*;
 
 #[test]
@@ -135,6 +136,15 @@ fn servers_and_sentinels_may_each_have_a_password() {
     };
 
     assert!(is_granted(&acquire(&connected(config("mast3r", "w4tcher")), "a", 1)));
+
+    let table = format!(
+        "[lock.redis]\naddrs = {:?}\nprefix = 'a'\nrestartGuard = false\n\
+         masterName = 'mymaster'\npassword = 'mast3r'\nsentinelPassword = 'w4tcher'\ndb = 3",
+        sentinels.sentinel_addresses()
+    );
+    let guard = block_on(configured(&table).unwrap().lock("a").acquire()).unwrap();
+    assert!(info(sentinels.server(0), "keyspace").contains("db3:keys="));
+    block_on(guard.release()).unwrap();
 
     let master = sentinels.server(0).address();
     for (config, culprit) in [

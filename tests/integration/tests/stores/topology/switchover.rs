@@ -33,6 +33,12 @@ pub(super) fn await_replicas(master: &RedisServer, count: usize) {
     });
 }
 
+/// Promotes the first replica, and waits until its master has lost it.
+pub(super) fn promote_replica(group: &RedisSentinels) {
+    group.server(1).promote().unwrap();
+    await_replicas(group.server(0), 1);
+}
+
 #[track_caller]
 fn assert_failover(vote: Vote, promoted: &RedisServer) {
     let error = vote.unwrap_err();
@@ -43,12 +49,11 @@ fn assert_failover(vote: Vote, promoted: &RedisServer) {
 #[test]
 fn old_master_grants_nothing_until_the_sentinels_switch() {
     let group = slow_sentinels();
-    let (old, new) = (group.server(0), group.server(1));
+    let new = group.server(1);
     let [holder, idle] = [(); 2].map(|()| connected(by_sentinels(&group)));
     assert!(is_granted(&acquire(&holder, "a", 1)));
     eventually("it is replicated", || new.lock_keys().unwrap() == ["redlock:a"]);
-    new.promote().unwrap();
-    await_replicas(old, 1);
+    promote_replica(&group);
     assert_failover(extend(&holder, "a", 1, TTL), new);
     assert_failover(acquire(&idle, "b", 2), new);
     assert_failover(acquire(&connected(by_sentinels(&group)), "c", 3), new);
@@ -83,8 +88,7 @@ fn lost_or_returned_replicas_fail_no_grant() {
     let group = slow_sentinels();
     let node = connected(by_sentinels(&group));
     assert!(is_granted(&acquire(&node, "a", 1)));
-    group.server(1).promote().unwrap();
-    await_replicas(group.server(0), 1);
+    promote_replica(&group);
     assert_failover(extend(&node, "a", 1, TTL), group.server(1));
     group.server(1).command(&["REPLICAOF", "127.0.0.1", &group.server(0).port().to_string()]).unwrap();
     await_replicas(group.server(0), 2);
@@ -171,8 +175,7 @@ fn documented_permissions_suffice_and_earlier_ones_work() {
     let node = connected(config);
     (0..3).for_each(|_| assert!(is_granted(&extend(&node, "a", 1, TTL))));
     assert!(info(group.server(0), "errorstats").contains("NOPERM:count=1\r"));
-    group.server(1).promote().unwrap();
-    await_replicas(group.server(0), 1);
+    promote_replica(&group);
     assert_failover(extend(&node, "a", 1, TTL), group.server(1));
 }
 
