@@ -2,7 +2,7 @@ use std::slice;
 use std::time::Duration;
 
 use super::error::eventually;
-use super::{RedisOptions, RedisServer, ServerError, TlsFiles};
+use super::{RedisOptions, RedisServer, Reply, ServerError, TlsFiles};
 
 /// How long a server must be silent before a sentinel considers it dead. With a shorter time,
 /// servers on a busy machine would look dead.
@@ -105,6 +105,7 @@ impl RedisSentinels {
 
         let sentinels = (0..SENTINELS).map(|_| options.start()).collect::<Result<Vec<_>, _>>()?;
         let all = Self { servers, sentinels };
+        all.introduce_sentinels(&port);
         all.wait_until_complete()?;
         Ok(all)
     }
@@ -157,7 +158,28 @@ impl RedisSentinels {
         self.sentinels[0].command(&["SENTINEL", "FAILOVER", Self::MASTER_NAME]).map(drop)
     }
 
+    /// Tells each sentinel of the others, as their first announcements would after 2 s. Errors are
+    /// ignored, because those announcements still follow. Redis 6.0 has no `SENTINEL MYID`.
+    fn introduce_sentinels(&self, master_port: &str) {
+        for sentinel in &self.sentinels {
+            let Ok(Reply::Text(id)) = sentinel.command(&["SENTINEL", "MYID"]) else { return };
+            let port = sentinel.tls_port.unwrap_or_else(|| sentinel.port());
+            let hello = format!("127.0.0.1,{port},{id},0,{},127.0.0.1,{master_port},0", Self::MASTER_NAME);
+
+            for other in self.sentinels.iter().filter(|other| other.port() != sentinel.port()) {
+                let _ = other.command(&["PUBLISH", "__sentinel__:hello", &hello]);
+            }
+        }
+    }
+
+    /// Waits until a failover can succeed.
     fn wait_until_complete(&self) -> Result<(), ServerError> {
+        let master = &self.servers[0];
+        eventually("the replicas are online", &master.address(), || {
+            let info = master.command(&["INFO", "replication"])?;
+            Ok(info.text().unwrap_or_default().matches("state=online").count() == REPLICAS)
+        })?;
+
         for sentinel in &self.sentinels {
             eventually("it knows all others", &sentinel.address(), || {
                 let known = sentinel.command(&["SENTINEL", "MASTER", Self::MASTER_NAME])?.texts();
@@ -165,9 +187,21 @@ impl RedisSentinels {
                 let other_sentinels = value_of(&known, "num-other-sentinels");
                 Ok(replicas == Some("2") && other_sentinels == Some("2"))
             })?;
+            eventually("it has reached all others", &sentinel.address(), || {
+                Ok(all_have(sentinel, "REPLICAS", "master-link-status", "ok")?
+                    && all_have(sentinel, "SENTINELS", "flags", "sentinel")?)
+            })?;
         }
         Ok(())
     }
+}
+
+/// Whether the field `name` has this value in each entry of one of a sentinel's lists.
+fn all_have(sentinel: &RedisServer, list: &str, name: &str, value: &str) -> Result<bool, ServerError> {
+    let Reply::Array(entries) = sentinel.command(&["SENTINEL", list, RedisSentinels::MASTER_NAME])? else {
+        return Ok(false);
+    };
+    Ok(entries.iter().all(|entry| value_of(&entry.texts(), name) == Some(value)))
 }
 
 /// The port of the master that this sentinel names. `None` if it does not reply.
