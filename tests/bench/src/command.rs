@@ -8,8 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::document::{Document, appendix_of};
 use crate::section::Section;
 use crate::{
-    Result, contention, cost, instructions, machine, overload, production, renewal, round_trips, stores,
-    throughput,
+    Result, contention, instructions, machine, overload, production, renewal, round_trips, stores, throughput,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -43,9 +42,6 @@ enum What {
     /// The other process with a leader and a quiet lock
     #[command(hide = true)]
     OverloadBystander(overload::bystander::Options),
-    /// The process with the burst of readers
-    #[command(hide = true)]
-    OverloadReaders(overload::readers::Options),
     /// A client process of `production`
     #[command(hide = true)]
     ContentionClient(contention::client::Options),
@@ -53,8 +49,6 @@ enum What {
     Stores(stores::StoresEffort),
     /// What it costs to hold many locks
     Renewal(renewal::Effort),
-    /// What a lock costs a node and the client
-    Cost(cost::Effort),
     /// What a cycle costs a server and the client in instructions; needs valgrind
     Instructions(instructions::Effort),
     /// The client whose instructions are counted
@@ -63,14 +57,13 @@ enum What {
 }
 
 /// The benchmarks in running order, each with the minimal options for a smoke test.
-const ALL: [(&str, &str); 8] = [
+const ALL: [(&str, &str); 7] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2 --crowd 3"),
     ("round-trips", "--runs 1 --round-trip 10ms --locks 20 --keys 100"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
-    ("overload", "--for 20ms --wait 200ms --burst 130 --loads pairs,one-name"),
+    ("overload", "--for 20ms --wait 200ms --burst 130 --loads names,one-name"),
     ("renewal", "--locks 20:1s --for 1s"),
     ("stores", "--blocks 5 --cycles 2 --tasks 1"),
-    ("cost", "--locks 1000"),
     ("instructions", "--cycles 64 --rows 1"),
 ];
 
@@ -79,7 +72,6 @@ pub fn main() -> Result<()> {
     match &what {
         What::ContentionClient(options) => return contention::client::run(options),
         What::OverloadBystander(options) => return overload::bystander::run(options),
-        What::OverloadReaders(options) => return overload::readers::run(options),
         What::InstructionsClient(load) => return load.run(),
         _ => {}
     }
@@ -149,14 +141,12 @@ fn run(what: &What) -> Result<Section> {
         What::All { .. }
         | What::ContentionClient(_)
         | What::OverloadBystander(_)
-        | What::OverloadReaders(_)
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
         What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
         What::RoundTrips(effort) => round_trips::run(effort),
         What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),
-        What::Cost(effort) => cost::run(effort),
         What::Instructions(effort) => instructions::run(effort),
         What::Stores(effort) => stores::run(effort),
     }

@@ -50,15 +50,9 @@ pub(super) struct Crowd(Vec<JsonProcess>);
 
 impl Crowd {
     /// Returns when all are connected.
-    pub(super) fn start_with(
-        program: &Path,
-        strategy: Strategy,
-        options: &[&str],
-        count: usize,
-        urls: &[String],
-    ) -> Result<Self> {
+    pub(super) fn start(program: &Path, strategy: Strategy, count: usize, urls: &[String]) -> Result<Self> {
         let strategy = strategy.to_possible_value().ok_or("every strategy has a name")?;
-        let words = [&["contention-client", strategy.get_name()], options].concat();
+        let words = ["contention-client", strategy.get_name()];
         let mut members = Vec::with_capacity(count);
         // One at a time: hundreds of starting processes would leave the servers no CPU time.
         for _ in 0..count {

@@ -149,15 +149,6 @@ pub fn counted(count: usize, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
 
-/// `none of the 8`, `4 of the 8`.
-pub fn part_of(count: usize, total: usize) -> String {
-    if count == 0 {
-        return format!("none of the {total}");
-    }
-
-    format!("{count} of the {total}")
-}
-
 /// A sentence that says how much was measured.
 pub fn extent<'a>(all: impl IntoIterator<Item = &'a Measured>) -> String {
     let all: Vec<_> = all.into_iter().collect();

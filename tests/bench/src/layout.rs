@@ -20,14 +20,9 @@ pub(super) struct SyncedFleet {
 }
 
 impl SyncedFleet {
-    /// Starts and initialises servers with these round trips, in milliseconds.
-    pub(super) fn start(round_trips: [u64; NODES]) -> Result<Self> {
-        Self::start_with(RedisServer::options(), &round_trips)
-    }
-
-    /// Like [`Self::start`], for any program and any number of servers. All clients use the default
-    /// user, who has every permission, including the optional `+msetex`.
-    pub(super) fn start_with(options: RedisOptions, round_trips: &[u64]) -> Result<Self> {
+    /// Starts and initialises servers with these round trips, in milliseconds. All clients use the
+    /// default user, who has every permission, including the optional `+msetex`.
+    pub(super) fn start(options: RedisOptions, round_trips: &[u64]) -> Result<Self> {
         let options = options.persistent().arg("--aof-load-truncated", "no");
         let servers = RedisFleet::start_with(round_trips.len(), &options)?;
         let network = delayed(&servers.iter().map(RedisServer::address).collect::<Vec<_>>(), round_trips)?;

@@ -10,7 +10,6 @@ pub mod bare_fred;
 pub mod command;
 pub mod contender;
 pub mod contention;
-pub mod cost;
 pub mod document;
 pub mod figures;
 pub mod harness;

@@ -148,7 +148,7 @@ fn measure_rows(effort: &Effort, site: &Site, rows: &[Row]) -> Result<Vec<Measur
             crowds.clear();
             for client in &wanted.0 {
                 let urls = site.urls(client.name);
-                crowds.push(Crowd::start_with(&client.program, client.strategy, &[], wanted.1, &urls)?);
+                crowds.push(Crowd::start(&client.program, client.strategy, wanted.1, &urls)?);
             }
             started_for = wanted;
         }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::RedisFleet;
 use redlock::{LockGuard, Locks, ReleaseError};
 use serde::{Deserialize, Serialize};
 
@@ -28,9 +28,6 @@ pub struct Effort {
     /// How long each is measured
     #[arg(long = "for", default_value = "20s", value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub length: Duration,
-    /// How many of the five nodes stand still (SIGSTOP) while it is measured
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=2))]
-    pub hung: u8,
     /// Measures the first of these on nodes at these addresses, in this process
     #[arg(long, hide = true, value_delimiter = ',')]
     pub nodes: Vec<String>,
@@ -75,6 +72,7 @@ struct Found {
     unconfirmed: usize,
 }
 
+const NODES: usize = 5;
 const AT_ONCE: usize = 64;
 
 /// Measures each number of locks in a process of its own on five fresh nodes.
@@ -123,12 +121,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
             format!("{:.1}", served.cpu * 100.0),
         ]);
     }
-    let hung = match effort.hung {
-        0 => String::new(),
-        hung => format!(" {hung} of them stood still (SIGSTOP) from the moment when the locks were held."),
-    };
     let section = Section::new("Many locks held").table(table).text(format!(
-        "One process holds the locks on five nodes for {:.0?}.{hung} Memory is the growth of its resident set. \
+        "One process holds the locks on five nodes for {:.0?}. Memory is the growth of its resident set. \
          CPU excludes reading each guard's validity every 50 ms. Another task runs a cycle every 20 ms.",
         effort.length
     ));
@@ -137,23 +131,19 @@ pub fn run(effort: &Effort) -> Result<Section> {
 
 /// Holds the locks in a child process, and measures the nodes meanwhile.
 fn measure(many: Many, effort: &Effort) -> Result<(Found, Served)> {
-    let fleet = RedisFleet::start(5)?;
-    let hung = usize::from(effort.hung);
-    let running = || fleet.iter().skip(hung);
+    let fleet = RedisFleet::start(NODES)?;
     let locks = format!("{}:{}", many.locks, humantime::format_duration(many.ttl));
     let length = humantime::format_duration(effort.length).to_string();
     let words = ["renewal", "--locks", &locks, "--for", &length, "--nodes", &fleet.urls().join(",")];
     let mut holder = JsonProcess::start_self(&words, &[])?;
-    // The child reports when it holds all locks, and is notified when the nodes are paused.
+    // The child reports when it holds all locks, and then waits for the measurement to begin.
     holder.reply::<()>()?;
-    fleet.iter().take(hung).try_for_each(RedisServer::pause)?;
-    let before = Served::by_all(running())?;
+    let before = Served::by_all(&fleet)?;
     let started = Instant::now();
     holder.tell(&())?;
     let found = holder.reply()?;
     let elapsed = started.elapsed().as_secs_f64();
-    let served = Served::by_all(running())?.since(before, elapsed * (5 - hung) as f64);
-    fleet.iter().take(hung).try_for_each(RedisServer::resume)?;
+    let served = Served::by_all(&fleet)?.since(before, elapsed * NODES as f64);
     Ok((found, served))
 }
 

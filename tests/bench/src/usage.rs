@@ -1,9 +1,9 @@
-//! The resource usage of this process and of servers: CPU, memory, commands and bytes.
+//! The resource usage of this process and of servers: CPU, memory, script calls and bytes.
 
 use std::time::Duration;
 
 use redlock::testing::servers::RedisServer;
-pub use redlock_testkit::support::{peak_resident, resident};
+pub use redlock_testkit::support::resident;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::Result;
@@ -27,14 +27,9 @@ fn cpu(clock: ClockId) -> Duration {
 pub struct Served {
     /// Script calls, including those with which idle clients check the server.
     pub scripts: f64,
-    /// Commands, those within scripts too.
-    pub commands: f64,
     pub bytes_in: f64,
-    pub bytes_out: f64,
     /// Seconds, user and system.
     pub cpu: f64,
-    /// Bytes of its memory, as it counts them.
-    pub memory: f64,
 }
 
 impl Served {
@@ -50,11 +45,8 @@ impl Served {
         let calls = calls.and_then(|rest| rest.split(',').next()?.parse().ok()).unwrap_or_default();
         Ok(Self {
             scripts: calls,
-            commands: field("total_commands_processed"),
             bytes_in: field("total_net_input_bytes"),
-            bytes_out: field("total_net_output_bytes"),
             cpu: field("used_cpu_user") + field("used_cpu_sys"),
-            memory: field("used_memory"),
         })
     }
 
@@ -71,11 +63,8 @@ impl Served {
     fn with(self, other: Self, both: impl Fn(f64, f64) -> f64) -> Self {
         Self {
             scripts: both(self.scripts, other.scripts),
-            commands: both(self.commands, other.commands),
             bytes_in: both(self.bytes_in, other.bytes_in),
-            bytes_out: both(self.bytes_out, other.bytes_out),
             cpu: both(self.cpu, other.cpu),
-            memory: both(self.memory, other.memory),
         }
     }
 }

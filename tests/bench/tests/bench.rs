@@ -32,7 +32,6 @@ benchmarks! {
     overload,
     stores,
     renewal,
-    cost,
     instructions,
 }
 

@@ -22,7 +22,7 @@ pub use fleets::{
 };
 pub use lateness::Lateness;
 pub use listeners::{balancer, fake_server, router};
-pub use memory::{peak_resident, resident};
+pub use memory::resident;
 pub use namespaces::in_time_namespace;
 pub(crate) use polling::paced;
 pub use polling::{LIMIT, eventually, poll, try_eventually};

@@ -15,7 +15,7 @@ use crate::lines::{JsonProcess, orders, say};
 pub(super) const LEADER_TTL: Duration = Duration::from_secs(2);
 /// The default for [`LEADER_TTL`] would be too short for distant nodes.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_millis(500);
-pub(super) const QUIET_WAIT: Duration = Duration::from_secs(2);
+const QUIET_WAIT: Duration = Duration::from_secs(2);
 const QUIET_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The arguments of the other process.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use redlock::{AcquireError, Lock, Locks, Permit};
+use redlock::{AcquireError, Locks, Permit};
 use redlock_testkit::load::{Load as Tasks, UNTIL_STOPPED};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -29,15 +29,13 @@ const MAX_LAG: Duration = Duration::from_millis(20);
 /// A kind of call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Load {
-    Names,
-    NamesTry,
-    Pairs,
     OneName,
     OneNameTry,
     OneNameRetries,
     Readers,
     ReadersOfClients,
     Permits,
+    Names,
 }
 
 /// The result of one rate.
@@ -63,8 +61,6 @@ impl Load {
         let hold = self.hold();
         match self {
             Self::Names => "`acquire`".to_owned(),
-            Self::NamesTry => "`try_acquire`".to_owned(),
-            Self::Pairs => "`acquire_each`".to_owned(),
             Self::OneName => format!("one name, held {hold:?}"),
             Self::OneNameTry => "one name, `try_acquire`".to_owned(),
             Self::OneNameRetries => format!("one name, `retries({RETRIES})`"),
@@ -74,14 +70,9 @@ impl Load {
         }
     }
 
-    /// Whether each call has names that nobody else wants.
-    pub(super) fn is_free(self) -> bool {
-        matches!(self, Self::Names | Self::NamesTry | Self::Pairs)
-    }
-
     fn hold(self) -> Duration {
         Duration::from_millis(match self {
-            Self::Names | Self::NamesTry | Self::Pairs => 0,
+            Self::Names => 0,
             Self::OneName | Self::OneNameTry | Self::OneNameRetries => 1,
             Self::Permits => 10,
             Self::Readers | Self::ReadersOfClients => 100,
@@ -98,9 +89,7 @@ impl Load {
         let lock = |name: &str| locks.lock(name).wait_at_most(wait);
         let distinct = || lock(&format!("name:{}", NEXT_NAME.fetch_add(1, Ordering::Relaxed) % NAMES));
         let guard = match self {
-            Self::NamesTry => distinct().try_acquire().await,
             Self::OneNameTry => lock("one").try_acquire().await,
-            Self::Pairs => Lock::acquire_each([distinct(), distinct()]).await.map(|[first, _]| Some(first)),
             Self::Names => distinct().acquire().await.map(Some),
             Self::OneName => lock("one").acquire().await.map(Some),
             Self::OneNameRetries => lock("one").retries(RETRIES).acquire().await.map(Some),
@@ -126,7 +115,6 @@ impl Load {
     /// for all loads.
     pub(super) async fn capacity(self, clients: &[Locks], lasts: Duration) -> Result<f64> {
         let load = match self {
-            Self::NamesTry => Self::Names,
             Self::OneNameTry | Self::OneNameRetries => Self::OneName,
             Self::ReadersOfClients => Self::Readers,
             load => load,

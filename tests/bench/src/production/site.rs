@@ -38,7 +38,7 @@ impl Site {
     pub(super) fn start(layout: Layout, options: &RedisOptions) -> Result<Self> {
         let has_etcd = cfg!(feature = "etcd") && !layout.is_single();
         let etcd = has_etcd.then(|| start_etcd(layout)).transpose()?;
-        let fleet = SyncedFleet::start_with(options.clone(), layout.round_trips())?;
+        let fleet = SyncedFleet::start(options.clone(), layout.round_trips())?;
         std::thread::sleep(FLOOR_LEAD);
         Ok(Self { fleet, etcd })
     }
