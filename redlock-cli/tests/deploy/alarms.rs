@@ -78,7 +78,7 @@ fn assert_in_table(expression: &str) {
 
 /// The name, expression and severity of each alarm.
 pub(crate) fn rules() -> Vec<[String; 3]> {
-    let text = read(&deploy("prometheus-rules.yaml"));
+    let text = read(deploy("prometheus-rules.yaml"));
     let documents = Yaml::load_from_str(&text).unwrap();
     let groups = documents[0]["groups"].as_sequence().unwrap();
     let rules = groups.iter().flat_map(|group| group["rules"].as_sequence().unwrap());
@@ -106,7 +106,7 @@ fn alarms_use_real_metrics_and_are_documented() {
 
 #[test]
 fn every_rule_has_a_test() {
-    let tests = read(&deploy("prometheus-rules.test.yaml"));
+    let tests = read(deploy("prometheus-rules.test.yaml"));
     for [name, ..] in rules() {
         assert!(tests.contains(&name), "{name} has no test");
     }
@@ -178,7 +178,7 @@ fn real_leader_feeds_every_alarm_and_raises_none_with_promtool() {
 #[test]
 #[ignore = "second tier: needs promtool"]
 pub(crate) fn dashboard_queries_find_data_with_promtool() {
-    let dashboard: Value = serde_json::from_str(&read(&deploy("grafana-dashboard.json"))).unwrap();
+    let dashboard: Value = serde_json::from_str(&read(deploy("grafana-dashboard.json"))).unwrap();
     let targets = items(&dashboard["panels"]).flat_map(|panel| items(&panel["targets"]));
     let panels = targets.map(|target| {
         let query = text(&target["expr"]).replace("$job", "reports");
@@ -197,7 +197,7 @@ pub(crate) fn dashboard_queries_find_data_with_promtool() {
 
 #[test]
 fn the_dashboard_shows_every_metric_and_no_other() {
-    let dashboard: Value = serde_json::from_str(&read(&deploy("grafana-dashboard.json"))).unwrap();
+    let dashboard: Value = serde_json::from_str(&read(deploy("grafana-dashboard.json"))).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
     let ids: BTreeSet<i64> = panels.iter().map(|panel| panel["id"].as_i64().unwrap()).collect();
     assert_eq!(ids.len(), panels.len(), "two panels have one id");

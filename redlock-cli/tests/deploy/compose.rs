@@ -11,7 +11,7 @@ use crate::support::{CleanUp, PATIENCE, Ports, eventually, finish, instructions,
 #[ignore = "second tier: needs a Docker engine and Docker Compose"]
 fn instructions_work_with_compose_in_containers() {
     let sandbox = Sandbox::new();
-    let file = Ports::<3>::new().insert(&read(&root().join("docker-compose.yml")));
+    let file = Ports::<3>::new().insert(&read(root().join("docker-compose.yml")));
     let file = file.replace("redis:7-alpine", &sandbox.redis_image());
     let file = file.replace("name: redlock\n", &format!("name: {}\n", sandbox.name));
     fs::write(sandbox.folder().join("docker-compose.yml"), &file).unwrap();
@@ -36,7 +36,7 @@ fn servers_of_the_guide_survive_a_restart() {
     let (with_docker, servers) = servers.split_once("\n# or\n").unwrap();
     let lines = page::block("guide.md", "cargo install --path redlock-cli");
     let lines: Vec<&str> = lines.lines().filter(|line| !line.starts_with("cargo ")).collect();
-    let compose = read(&root().join("docker-compose.yml"));
+    let compose = read(root().join("docker-compose.yml"));
     assert_eq!([with_docker, lines[0]], instructions(&compose)[..2]);
 
     let shutdown = "for port in 7001 7002 7003; do redis-cli -p $port shutdown nosave || true; done";

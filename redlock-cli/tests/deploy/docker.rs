@@ -53,7 +53,7 @@ impl Sandbox {
     /// the command of this build.
     pub(crate) fn redlock_image(&self) -> String {
         env::var(BUILT_IMAGE).unwrap_or_else(|_| {
-            let dockerfile = read(&deploy("Dockerfile"));
+            let dockerfile = read(deploy("Dockerfile"));
             let (_, stage) = dockerfile.split_once("FROM ${RUNTIME}\n").unwrap();
             let stage = stage.replace("--from=build /out/bin/redlock", "redlock");
             self.build("redlock", &format!("FROM {}\n{stage}", self.base_image("runtime")), |context| {
@@ -64,7 +64,7 @@ impl Sandbox {
 
     /// The image of a service, as the Dockerfile's comment proposes it.
     pub(crate) fn service_image(&self, redlock_image: &str) -> String {
-        let dockerfile = read(&deploy("Dockerfile"));
+        let dockerfile = read(deploy("Dockerfile"));
         let lines = instructions(&dockerfile).join("\n");
         let (_, stage) = lines.split_once("FROM redlock\n").unwrap();
         self.build("reports", &format!("FROM {redlock_image}\n{stage}"), |context| {

@@ -8,7 +8,7 @@ use crate::support::{
 };
 
 fn instructions() -> Vec<(String, String)> {
-    let text = read(&deploy("Dockerfile"));
+    let text = read(deploy("Dockerfile"));
     let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     let lines = lines.map(|line| line.split_once(' ').unwrap());
     lines.map(|(word, rest)| (word.to_owned(), rest.to_owned())).collect()
@@ -32,10 +32,10 @@ fn image_is_multi_stage_and_runs_without_root() {
 
 #[test]
 fn image_uses_the_required_compiler() {
-    let cargo = read(&root().join("Cargo.toml"));
+    let cargo = read(root().join("Cargo.toml"));
     let wanted =
         cargo.lines().find_map(|line| line.strip_prefix("rust-version = \"")).unwrap().trim_end_matches('"');
-    let dockerfile = read(&deploy("Dockerfile"));
+    let dockerfile = read(deploy("Dockerfile"));
     assert!(dockerfile.contains(&format!("rust:{wanted}-")), "rust-version is {wanted}");
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn proposed_command_leads_in_containers() {
     let sandbox = Sandbox::new();
     let (redis, redlock) = (sandbox.redis_image(), sandbox.redlock_image());
     let service = sandbox.service_image(&redlock);
-    let dockerfile = read(&deploy("Dockerfile"));
+    let dockerfile = read(deploy("Dockerfile"));
     let comment = support::instructions(&dockerfile);
     let line = comment.iter().find_map(|line| line.strip_prefix("docker run ")).unwrap();
     let (options, example) = line.split_once(" redlock ").unwrap();

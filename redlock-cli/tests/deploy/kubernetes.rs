@@ -28,7 +28,7 @@ fn leader(cluster: &Cluster, replicas: &[String]) -> String {
 /// comments.
 fn adapt_reports(object: &mut Value) {
     if object["kind"] == "Deployment" {
-        let manifest = read(&deploy("kubernetes/reports.yaml"));
+        let manifest = read(deploy("kubernetes/reports.yaml"));
         let probe = manifest.lines().find_map(|line| line.trim().strip_prefix("# readinessProbe: ")).unwrap();
         let container = &mut object["spec"]["template"]["spec"]["containers"][0];
         container["readinessProbe"] = parse(probe).remove(0);

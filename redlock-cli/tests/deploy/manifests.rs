@@ -25,7 +25,7 @@ pub(crate) fn parse(yaml: &str) -> Vec<Value> {
 }
 
 pub(crate) fn objects_in(file: &str) -> Vec<Value> {
-    let objects = parse(&read(&deploy("kubernetes").join(file)));
+    let objects = parse(&read(deploy("kubernetes").join(file)));
     assert!(objects.iter().all(|object| object["apiVersion"].is_string()), "{file}");
     objects
 }
@@ -97,7 +97,7 @@ pub(crate) fn user(name: &str) -> (Option<String>, String) {
 
 /// The block of commands at the top of `redis.yaml` that begins with this text.
 pub(crate) fn recipe(start: &str) -> String {
-    let manifest = read(&deploy("kubernetes/redis.yaml"));
+    let manifest = read(deploy("kubernetes/redis.yaml"));
     let mut blocks = manifest.split("\n#\n").map(|paragraph| instructions(paragraph).join("\n"));
     blocks.find(|block| block.starts_with(start)).unwrap()
 }
@@ -121,7 +121,7 @@ pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
         "{}\n"
     );
     assert!(folder.path().join("delete").exists());
-    let printed = read(&folder.path().join("run"));
+    let printed = read(folder.path().join("run"));
     let words: Vec<&str> = printed.split_terminator('\0').collect();
     let (options, command) = words.split_at(words.iter().position(|word| *word == "--").unwrap());
     let option = |name: &str| options.iter().find_map(|word| word.strip_prefix(name)).unwrap();
@@ -177,7 +177,7 @@ fn small_cluster_loses_only_the_placement() {
     for rule in ["affinity", "topologySpreadConstraints"] {
         pod.as_object_mut().unwrap().remove(rule).unwrap();
     }
-    assert_eq!(parse(&read(&folder.path().join("redis.yaml"))), expected);
+    assert_eq!(parse(&read(folder.path().join("redis.yaml"))), expected);
 }
 
 #[test]

@@ -4,31 +4,31 @@ use std::collections::BTreeSet;
 
 use redlock_testkit::markdown;
 
-use crate::support::{read, root};
+use crate::support::read;
 
 /// The code block in `docs/{name}` that begins with `start`.
 pub(crate) fn block(name: &str, start: &str) -> String {
-    let page = read(&root().join("docs").join(name));
+    let page = read(format!("docs/{name}"));
     let block = markdown::blocks(&page, "").into_iter().find(|block| block.starts_with(start));
     block.unwrap_or_else(|| panic!("no block of {name} begins with {start}")).trim_end().to_owned()
 }
 
 /// The inline code of `docs/{name}`.
 pub(crate) fn code(name: &str) -> BTreeSet<String> {
-    let page = read(&root().join("docs").join(name));
+    let page = read(format!("docs/{name}"));
     markdown::code(&page).map(str::to_owned).collect()
 }
 
 /// The cells of the table in `docs/{name}` whose first line begins with `head`, without backticks.
 pub(crate) fn table(name: &str, head: &str) -> Vec<Vec<String>> {
-    let page = read(&root().join("docs").join(name));
+    let page = read(format!("docs/{name}"));
     let rows = markdown::table(&page, head);
     rows.iter().map(|row| row.iter().map(|cell| cell.replace('`', "")).collect()).collect()
 }
 
 /// The variants of an enum in a file of the library.
 fn variants(file: &str, name: &str) -> BTreeSet<String> {
-    let source = read(&root().join("redlock/src").join(file));
+    let source = read(format!("redlock/src/{file}"));
     let (_, body) = source.split_once(&format!("pub enum {name} {{\n")).unwrap();
     let (body, _) = body.split_once("\n}\n").unwrap();
     let lines = body.lines().filter_map(|line| line.strip_prefix("    "));
@@ -49,7 +49,7 @@ fn each_loss_has_a_row() {
 /// The runbook has the errors for operators, and the reference those for programmers.
 #[test]
 fn each_failure_to_acquire_has_a_row() {
-    let reference = read(&root().join("redlock/src/api/error.rs")).replace("/// ", "");
+    let reference = read("redlock/src/api/error.rs").replace("/// ", "");
     let reference_rows = markdown::table(&reference, "| error | exit code");
     let mut names = runbook_names("| error (`AcquireError`) |");
     names.extend(reference_rows.iter().map(|row| row[0].replace('`', "")));

@@ -149,7 +149,7 @@ fn included_file_has_the_settings_of_the_manifest() {
     let is_common = |line: &&str| {
         !line.is_empty() && !["#", "bind", "port", "tls-"].iter().any(|start| line.starts_with(start))
     };
-    for line in read(&deploy("redlock.conf")).lines().filter(is_common) {
+    for line in read(deploy("redlock.conf")).lines().filter(is_common) {
         assert!(shipped.lines().any(|shipped| shipped == line), "the manifest lacks {line}");
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,6 +10,8 @@ use std::time::Duration;
 use redlock::testing::servers::free_port;
 pub(crate) use redlock_testkit::child::{Finished, Process, finish};
 use redlock_testkit::child::{path_with, with_redis_names};
+use redlock_testkit::repository::names_in;
+pub(crate) use redlock_testkit::repository::{read, root};
 pub(crate) use redlock_testkit::support::eventually;
 
 pub(crate) const REDLOCK: &str = env!("CARGO_BIN_EXE_redlock");
@@ -20,30 +21,13 @@ pub(crate) const WORKS: &str = "works with token ";
 /// shipped files.
 pub(crate) const PATIENCE: &str = "20s";
 
-pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
 pub(crate) fn deploy(file: &str) -> PathBuf {
     root().join("examples/deploy").join(file)
 }
 
-pub(crate) fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
 /// The relative paths of all files below a folder.
 pub(crate) fn files_in(folder: &Path) -> BTreeSet<String> {
-    let mut files = BTreeSet::new();
-    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
-        let name = entry.file_name().into_string().unwrap();
-        if entry.path().is_dir() {
-            files.extend(files_in(&entry.path()).into_iter().map(|file| format!("{name}/{file}")));
-        } else {
-            files.insert(name);
-        }
-    }
-    files
+    names_in(folder).collect()
 }
 
 /// The indented lines of a file's comments.

@@ -24,7 +24,7 @@ const PORTABLE: &str = "After AmbientCapabilities CapabilityBoundingSet Descript
     SuccessExitStatus SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStopSec Type UMask WantedBy Wants";
 
 fn unit() -> String {
-    read(&deploy("reports.service"))
+    read(deploy("reports.service"))
 }
 
 /// The settings, with the optional credentials.

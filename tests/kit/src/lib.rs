@@ -18,6 +18,7 @@ pub mod moved_env;
 pub mod network;
 pub mod python;
 pub mod redis_kind;
+pub mod repository;
 pub mod resolver;
 pub mod rivals;
 pub mod servers;

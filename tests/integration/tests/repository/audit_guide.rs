@@ -2,26 +2,15 @@
 //! The map of waiting has the same form.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use redlock::Protections;
 use redlock_testkit::markdown;
+use redlock_testkit::repository::{files, read, root};
 
-fn path(below_root: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(below_root)
-}
-
-/// All files below a path.
-fn files(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flat_map(|entry| files(&entry.unwrap().path())).collect(),
-        Err(_) => vec![path.to_owned()],
-    }
-}
-
-fn source(path: &Path) -> String {
-    files(path).iter().map(|file| fs::read_to_string(file).unwrap()).collect()
+/// The text of a file, or of all files below a folder.
+fn source(path: &str) -> String {
+    files(path).iter().map(read).collect()
 }
 
 fn is_test(file: &Path) -> bool {
@@ -31,13 +20,13 @@ fn is_test(file: &Path) -> bool {
 
 /// The files below these paths of the library, without tests.
 fn library_files(paths: &[String]) -> BTreeSet<PathBuf> {
-    let all = paths.iter().flat_map(|below| files(&path(&format!("redlock/src/{below}"))));
+    let all = paths.iter().flat_map(|below| files(format!("redlock/src/{below}")));
     all.filter(|file| !is_test(file) && file.extension().is_some_and(|kind| kind == "rs")).collect()
 }
 
 /// The number of lines in a file that are neither comments nor tests.
 fn code_lines(file: &Path) -> usize {
-    let text = source(file);
+    let text = read(file);
     let lines = text.lines().take_while(|&line| line != "mod tests {" && line != "#[test]");
     lines.map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
 }
@@ -48,7 +37,7 @@ fn column(heading: &str) -> Vec<String> {
 }
 
 fn column_in(file: &str, heading: &str) -> Vec<String> {
-    let guide = source(&path(file));
+    let guide = source(file);
     let (mut index, mut names) = (None, Vec::new());
     for line in guide.lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -67,13 +56,13 @@ fn every_switch_has_a_row() {
 
 #[test]
 fn functions_exist() {
-    let safety = source(&path("redlock/src/protocol/safety"));
+    let safety = source("redlock/src/protocol/safety");
     for name in column("function") {
         let (scope, function) = name.split_once("::").unwrap();
         let has_scope = safety.contains(&format!("impl {scope}"))
             || safety.contains(&format!("> {scope}<"))
             || safety.contains(&format!("mod {scope};"))
-            || path(&format!("redlock/src/protocol/safety/{scope}.rs")).exists();
+            || root().join(format!("redlock/src/protocol/safety/{scope}.rs")).exists();
         assert!(has_scope && safety.contains(&format!("fn {function}(")), "{name}");
     }
 }
@@ -81,7 +70,7 @@ fn functions_exist() {
 /// rustdoc does not check the links of private modules.
 #[test]
 fn steps_of_the_algorithm_link_to_functions() {
-    let header = source(&path("redlock/src/engine/acquire.rs"));
+    let header = source("redlock/src/engine/acquire.rs");
     let lines = header.lines().take_while(|line| line.starts_with("//!"));
     let links: BTreeSet<_> =
         lines.flat_map(markdown::code).filter_map(|name| name.split_once("::")).collect();
@@ -92,7 +81,7 @@ fn steps_of_the_algorithm_link_to_functions() {
 
 /// Each function belongs to a type or a module.
 fn assert_library_defines<'a>(functions: impl IntoIterator<Item = (&'a str, &'a str)>) {
-    let sources: Vec<_> = files(&path("redlock/src")).into_iter().map(|file| (source(&file), file)).collect();
+    let sources: Vec<_> = files("redlock/src").into_iter().map(|file| (read(&file), file)).collect();
     for (scope, function) in functions {
         let headers = [format!("impl {scope} "), format!("impl {scope}<"), format!("> {scope}<")];
         let defines_it = |(text, file): &(String, PathBuf)| {
@@ -109,7 +98,7 @@ fn map_of_waiting_names_only_code_that_exists() {
     const MAP: &str = "redlock/src/protocol/waiting.rs";
     assert_library_defines(column_in(MAP, "function").iter().map(|name| name.split_once("::").unwrap()));
 
-    let tests = source(&path("redlock/src/protocol")) + &source(&path("tests/simulation/tests"));
+    let tests = source("redlock/src/protocol") + &source("tests/simulation/tests");
     for name in column_in(MAP, "test") {
         assert!(tests.contains(&format!("fn {name}(")), "{name}");
     }
@@ -117,10 +106,10 @@ fn map_of_waiting_names_only_code_that_exists() {
 
 #[test]
 fn tests_exist() {
-    let unit_tests = source(&path("redlock/src/protocol")) + &source(&path("redlock/src/engine"));
-    let scenarios = source(&path("tests/chaos/src/scenarios"));
+    let unit_tests = source("redlock/src/protocol") + &source("redlock/src/engine");
+    let scenarios = source("tests/chaos/src/scenarios");
     let has_word = |file: &str, word: &str| {
-        source(&path(file)).split(|c: char| c != '_' && !c.is_alphanumeric()).any(|other| other == word)
+        source(file).split(|c: char| c != '_' && !c.is_alphanumeric()).any(|other| other == word)
     };
     for name in column("test") {
         let exists = match name.split_once("::") {
@@ -138,16 +127,16 @@ fn tests_exist() {
 #[test]
 fn files_exist() {
     for file in [column("file"), column("further file")].concat() {
-        assert!(path(&format!("redlock/src/{file}")).exists(), "{file}");
+        assert!(root().join(format!("redlock/src/{file}")).exists(), "{file}");
     }
     for file in column("source") {
-        assert!(path(&format!("redlock-cli/src/supervise/{file}")).exists(), "{file}");
+        assert!(root().join(format!("redlock-cli/src/supervise/{file}")).exists(), "{file}");
     }
 }
 
 #[test]
 fn readme_states_the_amount_to_read() {
-    let readme = source(&path("README.md"));
+    let readme = source("README.md");
     let section = markdown::section(&readme, "Auditing");
     let stated: Vec<usize> =
         section.split_whitespace().filter_map(|word| word.replace([',', '.'], "").parse().ok()).collect();

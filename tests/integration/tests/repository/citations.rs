@@ -4,8 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use redlock_testkit::markdown;
-
-use crate::manual::{read, root};
+use redlock_testkit::repository::{files, read, root};
 
 /// The files and folders whose texts reach users.
 const CITING: [&str; 7] = [
@@ -19,17 +18,9 @@ const CITING: [&str; 7] = [
 ];
 
 /// Each of their text files, with its content.
-fn citing_files() -> Vec<(PathBuf, String)> {
-    let mut files = Vec::new();
-    let mut paths = CITING.map(|path| root().join(path)).to_vec();
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-        } else if let Ok(text) = fs::read_to_string(&path) {
-            files.push((path, text));
-        }
-    }
-    files
+fn citing_files() -> impl Iterator<Item = (PathBuf, String)> {
+    let with_text = |file: PathBuf| fs::read_to_string(&file).ok().map(|text| (file, text));
+    CITING.into_iter().flat_map(files).filter_map(with_text)
 }
 
 /// The folders of the pages that can be cited.
@@ -85,7 +76,7 @@ fn cited_headings_exist() {
 /// `redlock-cli/tests/deploy/alarms.rs` checks that the table has the alerts of the shipped rules.
 #[test]
 fn alerts_lead_to_advice() {
-    let page = read(&root().join("docs/runbook.md"));
+    let page = read("docs/runbook.md");
 
     for row in markdown::table(&page, "| alert |") {
         let advice = row.last().unwrap();

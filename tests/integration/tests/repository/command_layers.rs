@@ -1,8 +1,8 @@
 //! The allowed imports in the command: subcommands use helpers, and helpers form no circle.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::Path;
+
+use redlock_testkit::repository::{names_in, read};
 
 /// For each top-level module, the other top-level modules that it uses.
 type Imports = BTreeMap<String, BTreeSet<String>>;
@@ -36,13 +36,11 @@ fn assert_no_circle(imports: &Imports, path: &[&str], module: &str) {
 }
 
 fn imports() -> Imports {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../redlock-cli/src");
     let mut imports = Imports::new();
-    for entry in fs::read_dir(root).unwrap() {
-        let path = entry.unwrap().path();
-        let module = path.file_stem().unwrap().to_str().unwrap();
+    for file in names_in("redlock-cli/src") {
+        let module = file.split(['/', '.']).next().unwrap();
 
-        let mut used = used_in(&path, 1);
+        let mut used = used_in(&file);
         used.remove(module);
         imports.entry(module.to_owned()).or_default().extend(used);
     }
@@ -51,17 +49,11 @@ fn imports() -> Imports {
     imports
 }
 
-/// The top-level modules that a file or folder uses outside of its tests. It lies `depth` levels
-/// below the root.
-fn used_in(path: &Path, depth: usize) -> BTreeSet<String> {
-    if path.is_dir() {
-        let entries = fs::read_dir(path).unwrap();
-        return entries.flat_map(|entry| used_in(&entry.unwrap().path(), depth + 1)).collect();
-    }
-
-    let text = fs::read_to_string(path).unwrap();
+/// The top-level modules that a file uses outside of its tests.
+fn used_in(file: &str) -> BTreeSet<String> {
+    let text = read(format!("redlock-cli/src/{file}"));
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-    let code = code.replace(&"super::".repeat(depth), "crate::");
+    let code = code.replace(&"super::".repeat(file.split('/').count()), "crate::");
     code.split("crate::").skip(1).flat_map(first_segments).collect()
 }
 

@@ -2,8 +2,8 @@
 //! the rest: `redlock/clippy.toml`.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
+
+use redlock_testkit::repository::{names_in, read};
 
 /// The modules of the library, from the bottom, and the modules below that each may use. `root` is
 /// what the crate's root re-exports.
@@ -196,29 +196,16 @@ fn named_after(prefix: &str, code: &str) -> BTreeSet<String> {
 
 /// The files of the library, without their tests and comments.
 pub(crate) fn sources() -> Vec<(String, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../redlock/src");
-    let mut sources = Vec::new();
-    let mut folders = vec![root.clone()];
-    while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-            let is_for_tests = ["tests", "properties"].contains(&path.file_stem().unwrap().to_str().unwrap());
-            match path.is_dir() {
-                _ if is_for_tests => {}
-                true => folders.push(path),
-                false => sources.push((name_of(&path, &root), code_of(&path))),
-            }
-        }
-    }
+    let is_for_tests =
+        |file: &str| file.split(['/', '.']).any(|part| ["tests", "properties"].contains(&part));
+    let files = names_in("redlock/src").filter(|file| !is_for_tests(file));
+    let sources: Vec<_> = files.map(|file| (file.clone(), code_of(&file))).collect();
     assert!(sources.len() > 100, "the library is not where it was");
     sources
 }
 
-fn name_of(path: &Path, root: &Path) -> String {
-    path.strip_prefix(root).unwrap().to_str().unwrap().to_owned()
-}
-
-fn code_of(path: &Path) -> String {
-    let text = fs::read_to_string(path).unwrap();
+fn code_of(file: &str) -> String {
+    let text = read(format!("redlock/src/{file}"));
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     code.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
 }

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use redlock_testkit::markdown::{self, code};
+use redlock_testkit::repository::{read, root};
 
 use crate::layers::sources;
 
@@ -36,14 +37,6 @@ const OTHER_PAGES: [&str; 19] = [
     "tests/kit/README.md",
     "tests/simulation/README.md",
 ];
-
-pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-pub(crate) fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
 
 /// A page without its code blocks.
 fn prose(path: &Path) -> String {
@@ -109,7 +102,7 @@ fn every_file_that_is_named_exists() {
 
 #[test]
 fn every_example_is_listed() {
-    let page = read(&root().join("examples/README.md"));
+    let page = read("examples/README.md");
 
     for entry in fs::read_dir(root().join("examples/src/bin")).unwrap() {
         let path = entry.unwrap().path();
@@ -120,13 +113,13 @@ fn every_example_is_listed() {
 
 /// The page of the configuration.
 pub(crate) fn configuration() -> String {
-    read(&root().join("docs/configuration.md"))
+    read("docs/configuration.md")
 }
 
 /// rustdoc includes this page but no other, so `config.rs` gives each link another target.
 #[test]
 fn configuration_links_work_in_rustdoc() {
-    let (page, module) = (configuration(), read(&root().join("redlock/src/config.rs")));
+    let (page, module) = (configuration(), read("redlock/src/config.rs"));
     for link in page.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
         assert!(link.starts_with('#') || link.contains("://"), "{link} must be a reference link");
     }
@@ -140,7 +133,7 @@ fn configuration_links_work_in_rustdoc() {
 #[test]
 fn reference_names_existing_pages_without_linking_to_them() {
     for (file, _) in sources() {
-        let source = read(&root().join("redlock/src").join(&file));
+        let source = read(format!("redlock/src/{file}"));
         let comments = source.lines().filter(|line| line.trim_start().starts_with("//"));
 
         for line in comments {
@@ -154,7 +147,7 @@ fn reference_names_existing_pages_without_linking_to_them() {
 
 #[test]
 fn every_cargo_feature_is_described_and_no_other() {
-    let manifest: toml::Table = read(&root().join("redlock/Cargo.toml")).parse().unwrap();
+    let manifest: toml::Table = read("redlock/Cargo.toml").parse().unwrap();
     let features = manifest["features"].as_table().unwrap().keys();
     let features: Vec<&String> =
         features.filter(|name| *name != "default" && !name.starts_with('_')).collect();

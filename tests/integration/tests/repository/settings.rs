@@ -7,8 +7,9 @@ use std::path::Path;
 
 use redlock::config::{Config, ConfigError, ConfigErrorKind};
 use redlock_testkit::markdown::{self, code};
+use redlock_testkit::repository::read;
 
-use crate::manual::{configuration, read, root};
+use crate::manual::configuration;
 
 /// The minimal configuration of the table that the manual teaches.
 const REDLOCK: &str = "[lock.redlock]\nnodes = ['a']\n";
@@ -26,7 +27,7 @@ const TABLES: [&str; 7] = [
 
 /// The page of the store-specific tables.
 fn store_tables() -> String {
-    read(&root().join("redlock/src/manual/store_tables.md"))
+    read("redlock/src/manual/store_tables.md")
 }
 
 fn load(text: &str) -> Result<Config, ConfigError> {
@@ -152,7 +153,7 @@ fn every_default_is_what_the_pages_say() {
 
 /// The quoted words that begin the lines of a list or a `match` in a file of the library.
 fn quoted_words(file: &str, start: &str, end: &str) -> Vec<String> {
-    let source = read(&root().join("redlock/src").join(file));
+    let source = read(format!("redlock/src/{file}"));
     let (_, rest) = source.split_once(start).unwrap();
     let (list, _) = rest.split_once(end).unwrap();
 
