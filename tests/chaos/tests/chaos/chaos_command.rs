@@ -191,38 +191,6 @@ fn results_fit_100_columns() {
 }
 
 #[test]
-fn invalid_options_are_explained() {
-    let folder = tempfile::tempdir().unwrap();
-    for (arguments, expected) in [
-        (&["--faults", "earthquake"][..], "expected one of kill"),
-        (
-            &["--fleet", "elsewhere"],
-            "expected one of process, docker, sentinel, memcached, etcd, zookeeper, file, or URLs",
-        ),
-        (&["--"], "expected a PROGRAM after `--`"),
-        (&["--faults", "client-stop"], "the fault `client-stop` needs a PROGRAM"),
-        (&["--faults", ","], "expected at least one fault"),
-        (&["--faults", "stall"], "the fault `stall` needs a PROGRAM"),
-        (&["--fleet", "file", "--nodes", "2"], "expected --nodes 1"),
-        (&["--fleet", "file", "--faults", "kill"], "it can have: client-kill, client-pause"),
-        (&["--fleet", "redis://127.0.0.1:1", "--for", "1s"], "127.0.0.1:1"),
-        (&["scenarios", "nowhere"], "there is no scenario `nowhere`"),
-        (&["model", "boundless"], "there is no bound `boundless`"),
-        (&["--report", "missing/report.html"], "expected a file in an existing directory"),
-        (&["--ttl", "0s"], "--ttl must be at least 10ms"),
-        (&["--check", "true"], "<PROGRAM>"),
-        (&["hold", "job", "--", "true"], "CHAOS_REPORT is not set"),
-        (&["--without", "nothing"], "validity_check"),
-    ] {
-        let (code, _, stderr) = run(arguments, folder.path());
-        assert_eq!(code, Some(2), "{arguments:?}");
-        assert!(stderr.contains(expected), "{arguments:?}: {stderr}");
-    }
-
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
-}
-
-#[test]
 #[ignore = "second tier: needs real time"]
 fn failed_client_ends_the_run_with_its_error() {
     let folder = tempfile::tempdir().unwrap();

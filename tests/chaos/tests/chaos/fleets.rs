@@ -5,7 +5,6 @@ mod abandoned;
 mod checks;
 mod client;
 mod process_only;
-mod refused;
 mod sentinel;
 mod stores;
 mod urls;

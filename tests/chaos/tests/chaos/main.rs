@@ -4,6 +4,7 @@ mod chaos_command;
 mod diagnosis;
 mod fault_schedule;
 mod fleets;
+mod messages;
 mod open_files;
 mod oracle;
 mod programs;

@@ -77,8 +77,3 @@ fn switchover_leaves_the_old_master_writable_for_a_while() {
     assert!(send(&old, &["INFO", "replication"]).unwrap().contains("role:slave"));
     assert_eq!(fleet.lock_keys(0, "").unwrap(), ["copied"]);
 }
-
-#[test]
-fn several_nodes_are_refused() {
-    assert!(SentinelFleet::start(3).unwrap_err().to_string().starts_with("--nodes: "));
-}

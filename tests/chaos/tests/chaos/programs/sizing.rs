@@ -88,9 +88,7 @@ fn only_a_long_fault_of_a_holder_tests_expiry() {
 
 /// Starts a client with a fixed TTL of 3 s, whatever the tool asks for.
 fn start(options: &str, variant: &str) -> Run {
-    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
-    let options = format!("--nodes 1 --clients 2 --min-handovers 0 --fail-fast {options}");
-    Run::start(&options, &["env", "CHAOS_TTL_MS=3000", "python3", client, variant], &[])
+    Run::variant(&format!("--nodes 1 --clients 2 --min-handovers 0 --fail-fast {options}"), variant, 3_000)
 }
 
 /// The options at the end of the caveat of a pass.
