@@ -153,7 +153,7 @@ pub(crate) fn leader_survives_maintenance_in_pid_namespace() {
     let check = finish(check.env_remove("REDLOCK_CONFIG").env("REDLOCK_NODES", "127.0.0.1:7001")).exits(0);
     check.prints("encrypted").prints("grants at once after a restart").prints("Tried: a lock was taken");
     site.run(&site.block("report=$("));
-    assert!(!read(&site.path(HOSTS[0]).join("redlock.conf")).contains("CHANGE-ME"));
+    assert!(!read(site.path(HOSTS[0]).join("redlock.conf")).contains("CHANGE-ME"));
 
     let mut leader = Process::start(site.shell("exec redlock elect leader -- sh -c 'echo leads; read go'"));
     assert_eq!(leader.line(), "leads");

@@ -37,7 +37,7 @@ pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
         "file" => Ok(Box::new(StoreFleet::start(Layout::Directory, nodes)?)),
         urls if urls.contains("://") => {
             let urls = items(urls).map(str::to_owned);
-            Ok(Box::new(UrlFleet::with_prefix(urls.collect(), UrlFleet::PREFIX)?))
+            Ok(Box::new(UrlFleet::new(urls.collect())?))
         }
         other => Err(unknown_kind(other)),
     }

@@ -15,7 +15,6 @@ pub struct UrlFleet {
     /// The URLs may contain passwords.
     urls: Vec<String>,
     addresses: Vec<String>,
-    prefix: String,
     program: String,
 }
 
@@ -24,15 +23,10 @@ impl UrlFleet {
     pub const PREFIX: &str = "redlock-chaos";
 
     /// Takes `redis://` URLs, and reads each server's version.
-    /// Clients lock under the library's default prefix.
     pub fn new(urls: Vec<String>) -> Result<Self, FleetError> {
-        Self::with_prefix(urls, RedisConfig::DEFAULT_PREFIX)
-    }
-
-    pub fn with_prefix(urls: Vec<String>, prefix: &str) -> Result<Self, FleetError> {
         let addresses =
             (1..).zip(&urls).map(|(number, url)| address(number, url)).collect::<Result<_, _>>()?;
-        let mut fleet = Self { urls, addresses, prefix: prefix.to_owned(), program: String::new() };
+        let mut fleet = Self { urls, addresses, program: String::new() };
 
         let mut programs = Vec::new();
         for node in 0..fleet.urls.len() {
@@ -79,7 +73,7 @@ impl Fleet for UrlFleet {
     }
 
     fn config(&self, reached_at: &[String]) -> String {
-        text::config(&self.redis_urls(reached_at).unwrap_or_default(), &self.prefix)
+        text::config(&self.redis_urls(reached_at).unwrap_or_default(), Self::PREFIX)
     }
 
     /// Scans all keys, so the user needs the permission `+scan`.

@@ -3,9 +3,7 @@
 
 use rustix::process::Signal;
 
-use super::run::{Run, status};
-
-const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
+use super::run::{CLIENT, Run, status};
 
 fn start(options: &str, variant: &str) -> Run {
     let program: Vec<_> = ["python3", CLIENT].into_iter().chain(variant.split(' ')).collect();

@@ -5,7 +5,7 @@ use redlock_chaos::history::Target;
 use redlock_chaos::oracle::Rule;
 
 use super::rules::{hold, pause, program, reported};
-use super::run::{Run, built, status};
+use super::run::{CLIENT, Run, built, status};
 use crate::oracle::forge::Forge;
 
 const OPTIONS: &str = "--for 3m --nodes 1 --clients 2 --timeout 2m --once-per 4s --faults delay";
@@ -66,7 +66,6 @@ fn redlock_run_once_per_passes() {
 #[test]
 #[ignore = "second tier: depends on chance"]
 fn a_plain_lock_runs_the_job_twice() {
-    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
-    let mut run = Run::start(&format!("{OPTIONS} --fail-fast"), &["python3", client, "correct-job"], &[]);
+    let mut run = Run::start(&format!("{OPTIONS} --fail-fast"), &["python3", CLIENT, "correct-job"], &[]);
     assert_eq!(status(&run.expect(1, "failed"), "once_per_period"), "failed");
 }

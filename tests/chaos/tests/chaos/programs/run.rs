@@ -11,6 +11,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 pub(super) const TOOL: &str = env!("CARGO_BIN_EXE_redlock-chaos");
+/// A client whose variants have known bugs, or none.
+pub(super) const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
 
 /// Bash that connects to the tool, and defines `report` and `use_node`.
 pub(super) const PRELUDE: &str = r#"
@@ -54,8 +56,7 @@ impl Run {
 
     /// Runs a variant of the client in `examples/bugs`, which has its own TTL.
     pub(super) fn variant(options: &str, variant: &str, ttl_millis: u64) -> Self {
-        let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
-        Self::start(options, &["env", &format!("CHAOS_TTL_MS={ttl_millis}"), "python3", client, variant], &[])
+        Self::start(options, &["env", &format!("CHAOS_TTL_MS={ttl_millis}"), "python3", CLIENT, variant], &[])
     }
 
     /// Runs a script after [`PRELUDE`], with one node.

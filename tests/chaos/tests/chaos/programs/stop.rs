@@ -1,17 +1,16 @@
 //! A graceful stop finds a lock that is released too early, and passes programs that stop
 //! correctly.
 
-use super::run::{Run, built, status};
+use super::run::{CLIENT, Run, built, status};
 
 const OPTIONS: &str = "--nodes 1 --faults client-stop --for 3m --fail-fast";
 
 #[track_caller]
 fn assert_passes(script: &str) -> serde_json::Value {
     built("redlock");
-    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
     let options = format!("{OPTIONS} --until-handovers 3");
 
-    let result = Run::start(&options, &["sh", "-c", script], &[("CLIENT", client)]).expect(0, "passed");
+    let result = Run::start(&options, &["sh", "-c", script], &[("CLIENT", CLIENT)]).expect(0, "passed");
     assert!(result["faults"]["client-stop"].as_u64() > Some(0));
     result
 }
