@@ -42,9 +42,9 @@ use crate::telemetry::{TelemetryArgs, warnings};
 ///
 /// If the command exits and leaves processes running, they have --grace to exit too. After that
 /// they are stopped, and the lock is released. An exit code of 0 then becomes 143, unless they were
-/// daemons. If any process needs SIGKILL, it becomes 137. With --close leftover processes keep
-/// running, and the lock is released immediately. If redlock itself is killed, so are the command
-/// and everything it started (on macOS, except daemons).
+/// daemons or sleep(1). If any process needs SIGKILL, it becomes 137. With --close leftover
+/// processes keep running, and the lock is released immediately. If redlock itself is killed, so
+/// are the command and everything it started (on macOS, except daemons).
 ///
 /// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`.
 /// There is no time limit unless you pass --stop-timeout. These signals cancel a wait for the lock,

@@ -179,7 +179,7 @@ fn listed(items: impl Iterator<Item = impl ToString>) -> String {
 trait Store: Server {
     fn start() -> Self;
     fn url(&self) -> String;
-    fn flush(&self);
+    fn empty(&self);
 }
 
 impl Store for RedisServer {
@@ -191,7 +191,7 @@ impl Store for RedisServer {
         self.url()
     }
 
-    fn flush(&self) {
+    fn empty(&self) {
         self.command(&["FLUSHALL"]).unwrap();
     }
 }
@@ -205,7 +205,7 @@ impl Store for MemcachedServer {
         self.url()
     }
 
-    fn flush(&self) {
+    fn empty(&self) {
         self.restart().unwrap();
     }
 }
@@ -221,7 +221,7 @@ fn pause(server: &impl Store) -> Repair<'_> {
 }
 
 fn empty(server: &impl Store) -> Repair<'_> {
-    server.flush();
+    server.empty();
     Box::new(|| ())
 }
 
@@ -231,7 +231,7 @@ fn estrange<S: Store>(server: &S) -> Repair<'_> {
     for list in [others[0].url(), others[1].url(), others[2].url(), server.url()].windows(3) {
         finish(at(list, &["init", "--yes", "--force"])).exits(0);
     }
-    Box::new(|| server.flush())
+    Box::new(|| server.empty())
 }
 
 fn fill_redis(server: &RedisServer) -> Repair<'_> {

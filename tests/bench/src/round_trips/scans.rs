@@ -21,7 +21,7 @@ const BACKDATE: &str = "local counter = '#redlock:aux:{' .. key .. '}' \
 pub(super) async fn count_init(bench: &Bench<'_>) -> Result<()> {
     let among_keys = among_keys(bench);
     subcommands::count_row(bench, "init", "--yes").await?;
-    with_other_keys(bench, count_command(bench, &INIT, &among_keys)).await?;
+    with_other_keys(bench, count_command(bench, &INIT, &format!("no period, {among_keys}"))).await?;
 
     let locks = bench.builder().build().await?;
     locks.lock("nightly").once_per(PERIOD).acquire().await?.release().await?;

@@ -4,7 +4,6 @@
 //! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one
 //! alone.
 
-mod deductions;
 mod mutants;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +57,7 @@ const FEATURES: &[Sample] = &[
     // In the first seed, a gap of the full length would make calls fail.
     (&["Loops"], &[802], 1, &[]),
     (&["WorkTokens", "Elect"], &[167], 1, &["a holder takes a work token", "a leader takes a work token"]),
+    (&["Deductions"], &[], 2, &["a validity shortened"]),
     (&["Steps"], &[], 2, &["a step of work"]),
     (&["StatedSteps"], &[], 2, &["a step abandoned"]),
     (&["LongSteps", "Partition"], &[78], 2, &["a long step done"]),

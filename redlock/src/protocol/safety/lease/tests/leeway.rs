@@ -98,3 +98,17 @@ fn handoff_restores_the_whole_ttl_for_a_holder_that_needs_it() {
         assert_eq!(begin(&mut lease, terms), Outcome::Done);
     }
 }
+
+#[test]
+fn extension_for_a_holder_that_needs_its_whole_ttl_has_no_leeway() {
+    // The offer is renewed for longer than this TTL.
+    let ttl = Ttl::new(9 * SECOND).unwrap();
+    let leeway_for = |terms| {
+        let mut lease = offered_with(6 * SECOND);
+        assert_eq!(lease.handle(Event::Begin(terms), at(0)).outcome, Outcome::NeedsExtension);
+        lease.leeway(SPARE, ttl, at(0))
+    };
+
+    assert_eq!(leeway_for(Terms { ttl, ..PLAIN }), SPARE);
+    assert_eq!(leeway_for(Terms { ttl, renew_limit: Some(Duration::ZERO), ..PLAIN }), Duration::ZERO);
+}
