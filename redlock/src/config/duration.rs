@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_unit_of_due_is_understood() {
+    fn units_of_due_and_decimals_add_up_exactly() {
         for (text, nanos) in [
             ("7ns", 7),
             ("7us", 7_000),
@@ -132,14 +132,6 @@ mod tests {
             ("1h", 3_600_000_000_000),
             ("1d", 86_400_000_000_000),
             ("0s", 0),
-        ] {
-            assert_eq!(parse(text), Some(Duration::from_nanos(nanos)), "{text}");
-        }
-    }
-
-    #[test]
-    fn decimals_and_several_units_add_up_exactly() {
-        for (text, nanos) in [
             ("1.5s", 1_500_000_000),
             (".5s", 500_000_000),
             ("1.s", 1_000_000_000),

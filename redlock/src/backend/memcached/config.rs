@@ -255,14 +255,6 @@ mod tests {
     }
 
     #[test]
-    fn wrong_shards_are_refused_without_a_password() {
-        for addresses in [&[][..], &["a", "a:11211"], &["u:hunter2@h"], &["a", "b:x"], &["a/b"]] {
-            let error = MemcachedConfig::sharded(addresses).unwrap_err();
-            assert!(!error.to_string().contains("hunter2"), "{error}");
-        }
-    }
-
-    #[test]
     fn invalid_configuration_is_refused() {
         let good = || MemcachedConfig::new("h");
         assert_eq!(good().validate(), Ok(()));

@@ -1,7 +1,5 @@
 //! The meaning of valid configurations.
 
-use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use super::*;
@@ -27,12 +25,25 @@ fn sample_of_the_due_manual_loads_unchanged() {
 }
 
 #[test]
-fn a_table_has_the_address_and_ttl_of_due() {
-    let redis = load_with_prefix("[lock.redis]\ndb = 0").unwrap();
-    assert_eq!(redis, load(DUE).unwrap());
-    let memory = load("[lock.memory]").unwrap();
-    assert_eq!(memory.nodes, [NodeConfig::Memory]);
-    assert_eq!(memory.settings, settings(3));
+fn other_ways_to_write_the_sample_mean_the_same() {
+    for text in [
+        "[lock.redis]",
+        // A bare integer is nanoseconds.
+        "[lock.redis]\nexpiration = 3_000_000_000",
+        // A limit below one means no limit.
+        "[lock.redis]\nacquireMaxRetries = 0",
+        "[lock.redis]\nacquireMaxRetries = -1",
+        "[lock.redis]\nacquireMaxRetries = -9223372036854775808",
+        // Only the selected table needs a prefix.
+        "[lock]\ndefault = 'redis'\n[lock.memcache]\n[lock.redis]",
+        // The other tables belong to the application.
+        "debug = true\n[log]\nfile = 'x'\n[cache.redis]\naddrs = [1]\n[lock.redis]",
+    ] {
+        assert_eq!(load_with_prefix(&format!("{text}\ndb = 0")).unwrap(), load(DUE).unwrap(), "{text}");
+    }
+
+    let from_windows = format!("\u{feff}{}", DUE.replace('\n', "\r\n"));
+    assert_eq!(load(&from_windows).unwrap(), load(DUE).unwrap());
 }
 
 #[test]
@@ -54,18 +65,6 @@ fn every_table_has_the_restart_guard() {
 #[test]
 fn empty_prefix_counts_as_stated() {
     assert_eq!(redlock("[lock.redis]\nprefix = ''"), [RedisConfig::new("127.0.0.1").prefix("")]);
-}
-
-#[test]
-fn only_the_selected_table_needs_a_prefix() {
-    let config = load_with_prefix("[lock]\ndefault = 'redis'\n[lock.memcache]\n[lock.redis]");
-    assert_eq!(config.unwrap(), load_with_prefix("[lock.redis]").unwrap());
-}
-
-#[test]
-fn windows_line_ends_and_a_byte_order_mark_do_no_harm() {
-    let text = format!("\u{feff}{}", DUE.replace('\n', "\r\n"));
-    assert_eq!(load(&text).unwrap(), load(DUE).unwrap());
 }
 
 #[test]
@@ -186,25 +185,9 @@ fn fencing_is_on_unless_it_is_switched_off() {
 }
 
 #[test]
-fn a_bare_integer_is_nanoseconds() {
-    assert_eq!(
-        load_with_prefix("[lock.redis]\nexpiration = 3_000_000_000").unwrap(),
-        load_with_prefix("[lock.redis]").unwrap()
-    );
-}
-
-#[test]
 fn a_drift_factor_may_be_written_as_an_integer() {
     let config = load_with_prefix("[lock.redis]\ndriftFactor = 0").unwrap();
     assert_eq!(config.settings.drift_factor, DriftFactor::new(0.0).unwrap());
-}
-
-#[test]
-fn retry_limit_below_one_means_unlimited() {
-    for retries in ["0", "-1", "-9223372036854775808"] {
-        let config = load_with_prefix(&format!("[lock.redis]\nacquireMaxRetries = {retries}")).unwrap();
-        assert_eq!(config.settings.max_retries, None, "{retries}");
-    }
 }
 
 #[test]
@@ -217,46 +200,31 @@ fn the_longest_ttl_follows_an_expiration_above_its_default() {
 fn default_selects_one_table_and_ignores_the_others() {
     let text =
         "[lock]\ndefault = 'memory'\n[lock.memory]\n[lock.redis]\naddrs = ['a:1', 'b:2']\ncaFile = 'no'";
-    assert_eq!(load(text).unwrap().nodes, [NodeConfig::Memory]);
-}
-
-#[test]
-fn other_tables_of_the_file_belong_to_the_application() {
-    let text =
-        "debug = true\n[log]\nfile = 'x'\n[lock.redis]\nprefix = 'due:lock'\n[cache.redis]\naddrs = [1]";
-    assert_eq!(load(text).unwrap(), load_with_prefix("[lock.redis]").unwrap());
+    let config = load(text).unwrap();
+    assert_eq!((config.nodes, config.settings), (vec![NodeConfig::Memory], settings(3)));
 }
 
 #[test]
 fn tls_paths_are_relative_to_the_file() {
-    let folder = tempfile::tempdir().unwrap();
-    for name in ["ca.pem", "cert.pem", "key.pem"] {
-        std::fs::write(folder.path().join(name), "pem").unwrap();
-    }
-    let absolute = folder.path().join("ca.pem");
-    let file = folder.path().join("etc.toml");
-    std::fs::write(
-        &file,
-        with_prefix(&format!(
-            "[lock.redis]\ncaFile = {absolute:?}\ncertFile = 'cert.pem'\nkeyFile = './key.pem'"
-        )),
-    )
-    .unwrap();
-    let at = |name: &str| folder.path().join(name);
-    let files = TlsFiles::platform().ca(absolute).cert(at("cert.pem")).key(at("./key.pem"));
+    let folder = folder_with(&["ca.pem", "cert.pem", "key.pem"]);
+    let at = |name| folder.path().join(name);
+    let text =
+        format!("[lock.redis]\ncaFile = {:?}\ncertFile = 'cert.pem'\nkeyFile = './key.pem'", at("ca.pem"));
+    std::fs::write(at("etc.toml"), with_prefix(&text)).unwrap();
+
+    let files = TlsFiles::platform().ca(at("ca.pem")).cert(at("cert.pem")).key(at("./key.pem"));
     let node = RedisConfig::new("127.0.0.1").prefix("due:lock").tls(files);
-    assert_eq!(Config::from_file(&file).unwrap().nodes, [NodeConfig::Redis(Box::new(node))]);
+    assert_eq!(Config::from_file(at("etc.toml")).unwrap().nodes, [NodeConfig::Redis(Box::new(node))]);
 }
 
 #[test]
 fn missing_file_names_the_rule_for_relative_paths() {
     const RULE: &str = "a relative path starts in the folder of the configuration file";
-    let root = tempfile::tempdir().unwrap();
+    let root = folder_with(&["a.pem"]);
     let load = |key: &str, path: &Path| {
         let text = with_prefix(&format!("[lock.redis]\n{key} = {path:?}"));
         Config::from_toml_str(&text, &root.path().join("etc/etc.toml")).map_err(|error| error.to_string())
     };
-    std::fs::write(root.path().join("a.pem"), "pem").unwrap();
 
     for key in ["caFile", "passwordFile"] {
         assert!(load(key, Path::new("./a.pem")).unwrap_err().contains(RULE), "{key}");
@@ -284,9 +252,8 @@ fn empty_host_is_this_machine_only_in_the_tables_of_due() {
 
 #[test]
 fn tls_files_of_the_table_make_bare_addresses_speak_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let ca: PathBuf = folder.path().join("ca.pem");
-    std::fs::write(&ca, "pem").unwrap();
+    let folder = folder_with(&["ca.pem"]);
+    let ca = folder.path().join("ca.pem");
     let nodes = redlock(&format!("[lock.redlock]\nnodes = ['a:1', 'rediss://b']\ncaFile = {ca:?}"));
     let files = TlsFiles::platform().ca(ca);
     assert_eq!(nodes, [RedisConfig::new("a").port(1).tls(files.clone()), RedisConfig::new("b").tls(files)]);
@@ -294,48 +261,28 @@ fn tls_files_of_the_table_make_bare_addresses_speak_tls() {
 
 #[test]
 fn the_environment_names_nodes_or_a_file_or_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("etc.toml");
+    let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, DUE).unwrap();
 
-    let numbered = |config: Option<OsString>, nodes: Option<&str>, number: Option<&str>| {
-        let nodes = nodes.map(OsString::from);
-        from_variables(|name| match name {
-            "REDLOCK_CONFIG" => config.clone(),
-            "REDLOCK_NODES" => nodes.clone(),
-            "REDLOCK_NODE_SET" => number.map(OsString::from),
-            "REDLOCK_PASSWORD" | "REDLOCK_MAX_EXPIRATION" | "REDLOCK_TRUST_AOF" => None,
-            "REDLOCK_PASSWORD_FILE" | "REDLOCK_USERNAME" | "REDLOCK_CA_FILE" => None,
-            other => panic!("{other} was asked for"),
-        })
-    };
-    let variables = |config, nodes| numbered(config, nodes, None);
-    assert_eq!(variables(None, None), Ok(None));
-    assert_eq!(variables(Some(file.into_os_string()), None), load(DUE).map(Some));
+    assert_eq!(environment::load(lookup(&[]), &Reader::new()), Ok(None));
+    assert_eq!(from_variables(&[("CONFIG", file.path().to_str().unwrap())]), load(DUE));
     assert_eq!(
-        numbered(None, Some("a,b"), Some("7")),
-        load("[lock.redlock]\nnodes = ['a', 'b']\nnodeSet = 7").map(Some)
+        from_variables(&[("NODES", " redis://a:1,redis://b:1/2 , c\n"), ("NODE_SET", "7")]),
+        load("[lock.redlock]\nnodes = ['redis://a:1', 'redis://b:1/2', 'c']\nnodeSet = 7")
     );
-    let error = numbered(None, Some("a,b"), Some("-1")).unwrap_err().to_string();
+
+    let error = from_variables(&[("NODES", "a,b"), ("NODE_SET", "-1")]).unwrap_err().to_string();
     assert!(error.contains("REDLOCK_NODE_SET"), "{error}");
-    assert_eq!(
-        variables(None, Some(" redis://a:1,redis://b:1/2 , c\n")),
-        load("[lock.redlock]\nnodes = ['redis://a:1', 'redis://b:1/2', 'c']").map(Some)
-    );
 }
 
 #[test]
 fn variable_replaces_trust_aof() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("etc.toml");
+    let file = tempfile::NamedTempFile::new().unwrap();
     let trusts = |text: &str, value: Option<&str>| {
         std::fs::write(&file, text).unwrap();
-        let config = from_variables(|name| match name {
-            "REDLOCK_CONFIG" => Some(file.clone().into()),
-            "REDLOCK_TRUST_AOF" => value.map(OsString::from),
-            _ => None,
-        });
-        config.map(|config| config.unwrap().settings.trust_aof).map_err(|error| error.to_string())
+        let mut variables = vec![("CONFIG", file.path().to_str().unwrap())];
+        variables.extend(value.map(|value| ("TRUST_AOF", value)));
+        from_variables(&variables).map(|config| config.settings.trust_aof).map_err(|error| error.to_string())
     };
 
     let (off, on) = ("[lock.redlock]\nnodes = ['a']", "[lock.redlock]\nnodes = ['a']\ntrustAof = true");
@@ -353,12 +300,9 @@ fn variable_replaces_trust_aof() {
 }
 
 #[test]
-fn node_list_is_parsed_and_errors_name_its_source() {
+fn option_and_variable_take_the_same_list() {
     let list = "redis://u:s3cret@a,zookeeper://b,c:1";
-    let from_environment = from_variables(|name| (name == "REDLOCK_NODES").then(|| OsString::from(list)));
-    assert_eq!(Config::from_nodes(list, "--nodes").map(Some), from_environment);
-    let error = Config::from_nodes("a,redis://u:s3cret@a", "--nodes").unwrap_err().to_string();
-    assert!(error.starts_with("--nodes: nodes 1 and 2") && !error.contains("s3cret"), "{error}");
+    assert_eq!(Config::from_nodes(list, "--nodes").unwrap(), from_variables(&[("NODES", list)]).unwrap());
 }
 
 #[test]
@@ -388,17 +332,11 @@ fn external_password_applies_to_nodes_without_one() {
         assert_eq!(config, load_with_prefix(whole).unwrap(), "{apart}");
     }
 
-    let variables = |name: &str| match name {
-        "REDLOCK_NODES" => Some("redis://a".into()),
-        "REDLOCK_PASSWORD" => Some("s3:cr@t".into()),
-        _ => None,
-    };
-    let config = environment::load(variables, &Reader::new()).unwrap().unwrap();
-    assert_eq!(config, reader.nodes("redis://a", "--nodes").unwrap());
-    assert_eq!(
-        environment::load(variables, &Reader::new().password("own")).unwrap().unwrap(),
-        Reader::new().password("own").nodes("redis://a", "--nodes").unwrap()
-    );
+    let variables = [("NODES", "redis://a"), ("PASSWORD", "s3:cr@t")];
+    assert_eq!(from_variables(&variables), reader.nodes("redis://a", "--nodes"));
+
+    let own = Reader::new().password("own");
+    assert_eq!(environment::load(lookup(&variables), &own), own.nodes("redis://a", "--nodes").map(Some));
     assert!(!format!("{reader:?}").contains("s3"));
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use super::*;
 use crate::backend::access::Access;
 use crate::backend::access::login::{Password, PasswordFile};
-use crate::config::{Config, ConfigError};
 
 const TABLES: &[&str] = &[
     "[lock.redlock]\nnodes = ['redis://u@h']",
@@ -21,13 +21,10 @@ const TABLES: &[&str] = &[
 
 /// Reads the text beside a password file called `pw`. Also returns that file.
 fn read(table: &str, keys: &str) -> Result<(Access, PasswordFile), ConfigError> {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("pw");
-    std::fs::write(&path, "hunter2\n").unwrap();
-    let text = format!("{table}\nprefix = 'a'\n{keys}");
-    let mut config = Config::from_toml_str(&text, &folder.path().join("lock.toml"))?;
+    let folder = folder_with(&["pw"]);
+    let mut config = load_in(&folder, &format!("{table}\nprefix = 'a'\n{keys}"))?;
     assert!(!format!("{config:?}").contains("hunter2"));
-    Ok((config.nodes[0].access_mut().unwrap().clone(), PasswordFile::new(path)))
+    Ok((config.nodes[0].access_mut().unwrap().clone(), PasswordFile::new(folder.path().join("pw"))))
 }
 
 #[test]

@@ -3,18 +3,11 @@
 use super::*;
 use crate::backend::file::FileConfig;
 
-fn file(text: &str, origin: &str) -> FileConfig {
-    let config = Config::from_toml_str(text, Path::new(origin)).unwrap();
-    match config.nodes.as_slice() {
-        [NodeConfig::File(node)] => (**node).clone(),
-        other => panic!("expected a directory, found {other:?}"),
-    }
-}
-
 #[test]
 fn directory_must_be_absolute() {
     let text = "[lock.file]\ndirectory = '/run/lock/orders'\nprefix = 'a'";
-    assert_eq!(file(text, "/etc/app/etc.toml"), FileConfig::new("/run/lock/orders").prefix("a"));
+    let node = FileConfig::new("/run/lock/orders").prefix("a");
+    assert_eq!(load(text).unwrap().nodes, [NodeConfig::File(Box::new(node))]);
 
     let error = load("[lock.file]\ndirectory = 'locks'\nprefix = ''").unwrap_err();
     assert_eq!((error.kind(), error.key()), (ConfigErrorKind::InvalidValue, Some("directory")));
@@ -36,9 +29,6 @@ fn directory_is_required() {
         );
     }
 
-    let long = load(&format!("[lock.file]\ndirectory = '/a'\nprefix = '{}'", "a".repeat(401))).unwrap_err();
-    assert_eq!((long.kind(), long.line()), (ConfigErrorKind::InvalidValue, Some(3)), "{long}");
-
     let error = load("[lock.file]\ndirectory = 3").unwrap_err();
     assert_eq!(error.kind(), ConfigErrorKind::WrongType);
 
@@ -47,12 +37,7 @@ fn directory_is_required() {
 }
 
 #[test]
-fn directory_url_must_be_absolute() {
-    let config = load("[lock.redlock]\nnodes = ['file:///run/a', 'redis://10.0.0.1', 'redis://10.0.0.2']");
-    match config {
-        Ok(config) => assert!(config.nodes.contains(&NodeConfig::File(Box::new(FileConfig::new("/run/a"))))),
-        Err(error) => panic!("{error}"),
-    }
-    let error = load("[lock.redlock]\nnodes = ['file://run/a']").unwrap_err().to_string();
-    assert!(error.contains("expected file:///directory"), "{error}");
+fn directory_may_be_one_node_of_a_quorum() {
+    let config = load("[lock.redlock]\nnodes = ['file:///run/a', 'redis://a', 'redis://b']").unwrap();
+    assert_eq!(config.nodes[0], NodeConfig::File(Box::new(FileConfig::new("/run/a"))));
 }

@@ -1,7 +1,5 @@
 //! No text causes a panic or reveals a password.
 
-use std::ffi::OsString;
-
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -49,6 +47,8 @@ fn a_password_appears_in_no_error_and_in_no_debug_output() {
         "[lock.redlock]\nnodes = ['redis://:hunter2']",
         "[lock.redlock]\nnodes = ['redis://app:hunter2']",
         "[lock.redlock]\nnodes = ['app:hunter2@a:1']",
+        "[lock.redlock]\nnodes = ['hunter2:x@h']",
+        "[lock.redlock]\nnodes = ['redis://u:hunter2@h/db']",
         "[lock.redlock]\nnodes = ['redis://app:12/hunter2@a:1']",
         "[lock.redlock]\nnodes = ['redis://a:1/0?password=hunter2']",
         "[lock.redlock]\nnodes = ['http://:hunter2@a:1']",
@@ -67,9 +67,8 @@ fn a_password_in_the_environment_appears_in_no_error() {
     for nodes in
         ["redis://app:1,hunter2@a:1", "redis://:hunter2@a:1 redis://:hunter2@a:1", "redis://:hunter2"]
     {
-        let outcome = from_variables(|name| (name == "REDLOCK_NODES").then(|| OsString::from(nodes)));
-        let error = outcome.unwrap_err();
-        assert!(!printed(&Err(error.clone())).contains(SECRET), "{error}");
+        let outcome = from_variables(&[("NODES", nodes)]);
+        assert!(outcome.is_err() && !printed(&outcome).contains(SECRET), "{outcome:?}");
     }
 }
 
@@ -116,15 +115,12 @@ proptest! {
         ),
     ) {
         let nodes = parts.concat();
-        let loaded = from_variables(|name| (name == "REDLOCK_NODES").then(|| nodes.clone().into()));
+        let loaded = from_variables(&[("NODES", &nodes)]);
+        if let Err(error) = &loaded {
+            prop_assert!(error.to_string().starts_with("REDLOCK_NODES"), "{}", error);
+        }
 
-        let printed = match loaded {
-            Ok(config) => format!("{config:?}"),
-            Err(error) => {
-                prop_assert!(error.to_string().starts_with("REDLOCK_NODES"), "{}", error);
-                format!("{error} {error:?}")
-            }
-        };
+        let printed = printed(&loaded);
         prop_assert!(!printed.contains(SECRET), "{}\n{}", nodes, printed);
     }
 
@@ -185,7 +181,7 @@ fn printed_of_url(url: &str) -> String {
         Err(error) => format!("{error} {error:?}"),
     };
     let builder = crate::Locks::builder().nodes([url]);
-    let variable = from_variables(|name| (name == "REDLOCK_NODES").then(|| url.into())).transpose().unwrap();
+    let variable = from_variables(&[("NODES", url)]);
     let twice = load(&format!("[lock.redlock]\nnodes = [{url:?}, {url:?}]"));
 
     format!("{parsed}\n{builder:?}\n{}\n{}", printed(&variable), printed(&twice))

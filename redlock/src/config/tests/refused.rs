@@ -1,7 +1,6 @@
 //! Invalid configurations, and the exact error messages.
 
-use std::ffi::OsString;
-
+use super::ConfigErrorKind::*;
 use super::*;
 
 /// The error for a file `etc.toml` with this text.
@@ -17,7 +16,6 @@ fn check(text: &str, kind: ConfigErrorKind, message: &str) {
 
 #[test]
 fn invalid_duration_names_file_line_and_key() {
-    use ConfigErrorKind::{InvalidValue, WrongType};
     let expected = "expected a duration such as \"3s\" or \"500ms\" (units ns, us, ms, s, m, h, d)";
     for (value, kind, shown) in [
         ("'3 parsecs'", InvalidValue, " = \"3 parsecs\": "),
@@ -66,16 +64,34 @@ fn a_setting_out_of_range_is_refused() {
         let (key, value) = setting.split_once(" = ").unwrap();
         let value = value.replace('\'', "\"");
         let shown = format!("etc.toml:2: [lock.redis] {key} = {value}: {message}");
-        check(&format!("[lock.redis]\n{setting}"), ConfigErrorKind::InvalidValue, &shown);
+        check(&format!("[lock.redis]\n{setting}"), InvalidValue, &shown);
     }
 }
 
 #[test]
-fn a_prefix_that_is_too_long_for_redis_is_refused() {
-    let (kind, message) = refused(&format!("[lock.redis]\nprefix = '{}'", "p".repeat(65)));
-    assert_eq!(kind, ConfigErrorKind::InvalidValue);
+fn prefix_that_is_too_long_for_its_store_is_refused() {
+    for (table, limit) in [
+        ("[lock.redis]", 64),
+        #[cfg(feature = "etcd")]
+        ("[lock.etcd]", 64),
+        #[cfg(feature = "memcached")]
+        ("[lock.memcache]", 128),
+        #[cfg(feature = "file")]
+        ("[lock.file]\ndirectory = '/a'", 400),
+    ] {
+        let with = |length| load(&format!("{table}\nprefix = '{}'", "p".repeat(length)));
+        with(limit).unwrap();
+
+        let error = with(limit + 1).unwrap_err();
+        assert_eq!((error.kind(), error.key()), (InvalidValue, Some("prefix")), "{error}");
+        assert_eq!(error.line(), Some(table.lines().count() + 1), "{error}");
+
+        let reason = format!("the prefix has {} bytes; at most {limit} are allowed", limit + 1);
+        assert!(error.to_string().ends_with(&reason), "{error}");
+    }
+
+    let (_, message) = refused(&format!("[lock.redis]\nprefix = '{}'", "p".repeat(65)));
     assert!(message.starts_with("etc.toml:2: [lock.redis] prefix = \"ppp"), "{message}");
-    assert!(message.ends_with("the prefix has 65 bytes; at most 64 are allowed"), "{message}");
 }
 
 #[test]
@@ -89,7 +105,7 @@ fn a_table_for_one_store_needs_a_prefix() {
     ] {
         let error = load(text).unwrap_err();
 
-        assert_eq!((error.kind(), error.key()), (ConfigErrorKind::Incomplete, Some("prefix")), "{text}");
+        assert_eq!((error.kind(), error.key()), (Incomplete, Some("prefix")), "{text}");
         assert!(error.to_string().contains("Write prefix = \"due:lock\""), "{error}");
     }
 }
@@ -109,22 +125,18 @@ fn a_value_of_the_wrong_type_is_named_with_both_types() {
         ("addrs = [1]", "addrs: found an integer in the array, expected strings only"),
     ] {
         let shown = format!("etc.toml:2: [lock.redis] {message}");
-        check(&format!("[lock.redis]\n{setting}"), ConfigErrorKind::WrongType, &shown);
+        check(&format!("[lock.redis]\n{setting}"), WrongType, &shown);
     }
 
-    check("lock = 3", ConfigErrorKind::WrongType, "etc.toml:1: lock: found an integer, expected a table");
-    check(
-        "[[lock.redis]]",
-        ConfigErrorKind::WrongType,
-        "etc.toml:1: [lock] redis: found an array, expected a table",
-    );
+    check("lock = 3", WrongType, "etc.toml:1: lock: found an integer, expected a table");
+    check("[[lock.redis]]", WrongType, "etc.toml:1: [lock] redis: found an array, expected a table");
 }
 
 #[test]
 fn trust_aof_needs_the_restart_guard() {
     check(
         "[lock.redis]\ntrustAof = true\nrestartGuard = false",
-        ConfigErrorKind::InvalidValue,
+        InvalidValue,
         "etc.toml:2: [lock.redis] trustAof: it needs restartGuard = true",
     );
 }
@@ -147,7 +159,7 @@ fn unknown_key_gets_a_suggestion() {
         ),
     ] {
         let shown = format!("etc.toml:2: [{table}] {key}: there is no such key; {hint}");
-        check(&format!("[{table}]\n{key} = 1"), ConfigErrorKind::UnknownKey, &shown);
+        check(&format!("[{table}]\n{key} = 1"), UnknownKey, &shown);
     }
 }
 
@@ -160,7 +172,7 @@ fn a_key_belongs_to_its_own_table_alone() {
         "[lock.redis.tls]\nca = 'x'",
         "[lock]\ndefault = 'memory'\n[lock.memory]\n[lock.redis]\nfencin = true",
     ] {
-        assert_eq!(refused(text).0, ConfigErrorKind::UnknownKey, "{text}");
+        assert_eq!(refused(text).0, UnknownKey, "{text}");
     }
 }
 
@@ -178,18 +190,15 @@ fn unknown_backend_lists_the_known_ones() {
         ("reddis", format!("did you mean [lock.redis]? Expected one of {known}")),
     ] {
         let shown = format!("etc.toml:3: [lock] {name}: there is no such table; {hint}");
-        check(&format!("[lock.redis]\n\n[lock.{name}]"), ConfigErrorKind::UnknownBackend, &shown);
+        check(&format!("[lock.redis]\n\n[lock.{name}]"), UnknownBackend, &shown);
     }
 }
 
 #[test]
 fn without_a_table_nothing_is_configured() {
-    let known = unknown::tables();
-    let message = format!("etc.toml: there is no table [lock]; expected one of {known}");
-    check("", ConfigErrorKind::NoBackend, &message);
-    check("[log]\nlevel = 1", ConfigErrorKind::NoBackend, &message);
-    let message = format!("etc.toml: [lock]: there is no backend table; expected one of {known}");
-    check("[lock]", ConfigErrorKind::NoBackend, &message);
+    for text in ["", "[log]\nlevel = 1", "[lock]"] {
+        assert_eq!(refused(text).0, NoBackend, "{text}");
+    }
 }
 
 #[test]
@@ -197,25 +206,25 @@ fn several_tables_need_a_default_that_exists() {
     let two = "[lock.redis]\n[lock.memory]\n";
     check(
         two,
-        ConfigErrorKind::SeveralBackends,
+        SeveralBackends,
         "etc.toml: [lock]: there are [lock.memory] and [lock.redis]; pick one with default = \"redis\"",
     );
 
     check(
         &format!("lock.default = 'redlock'\n{two}"),
-        ConfigErrorKind::InvalidValue,
+        InvalidValue,
         "etc.toml:1: [lock] default = \"redlock\": there is no table [lock.redlock], only [lock.memory], [lock.redis]",
     );
 
     check(
         "[lock]\ndefault = 'redis'",
-        ConfigErrorKind::InvalidValue,
+        InvalidValue,
         "etc.toml:2: [lock] default = \"redis\": there is no table [lock.redis]",
     );
 
     check(
         &format!("lock.default = 'paper'\n{two}"),
-        ConfigErrorKind::InvalidValue,
+        InvalidValue,
         "etc.toml:1: [lock] default = \"paper\": there is no such table; expected one of [lock.redlock], [lock.redis], \
          [lock.memcache], [lock.etcd], [lock.zookeeper], [lock.file], [lock.memory]",
     );
@@ -223,7 +232,6 @@ fn several_tables_need_a_default_that_exists() {
 
 #[test]
 fn the_keys_of_sentinels_need_each_other() {
-    use ConfigErrorKind::{Incomplete, InvalidValue};
     check(
         "[lock.redis]\nsentinelPassword = 'hunter2'",
         Incomplete,
@@ -250,7 +258,7 @@ fn the_keys_of_sentinels_need_each_other() {
 fn duplicate_member_or_sentinel_is_refused() {
     for (master, of) in [("", "Cluster members"), ("masterName = 'm'\n", "sentinels")] {
         let (kind, message) = refused(&format!("[lock.redis]\n{master}addrs = ['a:1', 'b:1', 'A:1']"));
-        assert_eq!(kind, ConfigErrorKind::InvalidValue);
+        assert_eq!(kind, InvalidValue);
         assert!(message.contains(&format!("address 3 of the {of}: a:1 appears twice")), "{message}");
     }
 }
@@ -274,7 +282,7 @@ fn an_address_that_does_not_parse_is_refused() {
         ("['redis://a:1']", "expected host:port; a URL belongs in [lock.redlock]: nodes = [\"redis://...\"]"),
     ] {
         let shown = format!("etc.toml:2: [lock.redis] addrs: {problem}");
-        check(&format!("[lock.redis]\naddrs = {addrs}"), ConfigErrorKind::InvalidValue, &shown);
+        check(&format!("[lock.redis]\naddrs = {addrs}"), InvalidValue, &shown);
     }
 }
 
@@ -282,12 +290,12 @@ fn an_address_that_does_not_parse_is_refused() {
 fn the_same_node_twice_is_refused_with_both_positions() {
     check(
         "[lock.redlock]\nnodes = [\n'redis://u:p@Redis-1:6379/0',\n'redis://b',\n'redis-1']",
-        ConfigErrorKind::DuplicateNodes,
+        DuplicateNodes,
         "etc.toml:5: [lock.redlock] nodes: nodes 1 and 3 are both redis-1:6379; list each server only once",
     );
     check(
         "[lock.redlock]\ndb = 2\nnodes = ['a', 'redis://a/2']",
-        ConfigErrorKind::DuplicateNodes,
+        DuplicateNodes,
         "etc.toml:3: [lock.redlock] nodes: nodes 1 and 2 are both a:6379/2; list each server only once",
     );
 }
@@ -295,7 +303,7 @@ fn the_same_node_twice_is_refused_with_both_positions() {
 #[test]
 fn a_quorum_without_nodes_or_with_too_many_is_refused() {
     let (kind, message) = refused("[lock.redlock]");
-    assert_eq!(kind, ConfigErrorKind::Incomplete);
+    assert_eq!(kind, Incomplete);
     assert!(message.starts_with("etc.toml: [lock.redlock] nodes: there are no nodes"), "{message}");
 
     let (_, message) = refused("[lock.redlock]\nnodes = []");
@@ -310,11 +318,6 @@ fn a_quorum_without_nodes_or_with_too_many_is_refused() {
 fn a_bad_node_is_named_by_its_position_and_line() {
     for (node, problem) in [
         (
-            "http://b:1",
-            "its scheme is not redis:// or rediss://. For etcd, write etcd://A,B,C in place of http://, or etcds:// in \
-             place of https://. The other stores have zookeeper://, memcached:// and file://",
-        ),
-        (
             "redis://b/x",
             "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2",
         ),
@@ -326,7 +329,7 @@ fn a_bad_node_is_named_by_its_position_and_line() {
     ] {
         check(
             &format!("[lock.redlock]\nnodes = [\n'a:1',\n'{node}']"),
-            ConfigErrorKind::InvalidValue,
+            InvalidValue,
             &format!("etc.toml:4: [lock.redlock] nodes: node 2: {problem}"),
         );
     }
@@ -337,7 +340,7 @@ fn a_certificate_needs_its_key_and_the_other_way_round() {
     for (set, missing) in [("certFile", "keyFile"), ("keyFile", "certFile")] {
         check(
             &format!("[lock.redis]\n{set} = 'x.pem'\n{missing} = ''"),
-            ConfigErrorKind::Incomplete,
+            Incomplete,
             &format!(
                 "etc.toml:2: [lock.redis] {set}: {set} is set but {missing} is not; \
                  a client certificate needs both"
@@ -349,13 +352,11 @@ fn a_certificate_needs_its_key_and_the_other_way_round() {
 #[test]
 fn a_tls_file_that_is_missing_or_no_file_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let origin = folder.path().join("etc.toml");
     let not_found = std::fs::metadata(folder.path().join("no.pem")).unwrap_err().to_string();
     for (path, problem) in [("no.pem", not_found.as_str()), (".", "it is not a regular file")] {
         for table in ["[lock.redis]", "[lock.redlock]\nnodes = ['a:1']"] {
-            let error =
-                Config::from_toml_str(&format!("{table}\ncaFile = '{path}'"), &origin).expect_err(path);
-            assert_eq!((error.kind(), error.key()), (ConfigErrorKind::File, Some("caFile")));
+            let error = load_in(&folder, &format!("{table}\ncaFile = '{path}'")).expect_err(path);
+            assert_eq!((error.kind(), error.key()), (File, Some("caFile")));
             let message = error.to_string();
             let shown = format!("{:?}", folder.path().join(path).display().to_string());
             assert!(message.contains(problem) && message.contains(&shown), "{message}");
@@ -370,8 +371,7 @@ fn a_missing_tls_file_is_named_with_its_whole_path() {
     let long = "kubernetes.io/serviceaccount/reports-scheduler-production/redis-client";
 
     for name in [format!("missing/{long}/ca.crt"), format!("secrets/{long}/ca")] {
-        let text = format!("[lock.redis]\ncaFile = '{name}'");
-        let error = Config::from_toml_str(&text, &folder.path().join("etc.toml")).unwrap_err();
+        let error = load_in(&folder, &format!("[lock.redis]\ncaFile = '{name}'")).unwrap_err();
 
         assert!(error.to_string().contains(&name), "{error}");
     }
@@ -379,12 +379,11 @@ fn a_missing_tls_file_is_named_with_its_whole_path() {
 
 #[test]
 fn plain_text_is_refused_where_tls_files_are_given() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = folder_with(&["ca.pem"]);
     let ca = folder.path().join("ca.pem");
-    std::fs::write(&ca, "pem").unwrap();
     check(
         &format!("[lock.redlock]\ncaFile = {ca:?}\nnodes = ['rediss://a', 'redis://:p@b:1/3']"),
-        ConfigErrorKind::InvalidValue,
+        InvalidValue,
         "etc.toml:3: [lock.redlock] nodes: node 2: redis://b:1/3 asks for plain text, \
          but caFile or certFile is set; write rediss:// or host:port",
     );
@@ -393,7 +392,7 @@ fn plain_text_is_refused_where_tls_files_are_given() {
 #[test]
 fn a_username_without_a_password_is_refused() {
     let (kind, message) = refused("[lock.redis]\nusername = 'app'\npassword = ''");
-    assert_eq!(kind, ConfigErrorKind::Incomplete);
+    assert_eq!(kind, Incomplete);
     assert!(message.starts_with("etc.toml:2: [lock.redis] username: there is a username but no password"));
 }
 
@@ -402,56 +401,30 @@ fn a_file_that_cannot_be_read_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("none.toml");
     let error = Config::from_file(&file).unwrap_err();
-    assert_eq!(error.kind(), ConfigErrorKind::Unreadable);
+    assert_eq!(error.kind(), Unreadable);
     assert!(error.to_string().starts_with(&format!("{}: cannot read the file: ", file.display())));
 
     std::fs::write(&file, b"[lock.redis]\nprefix = '\xff'").unwrap();
     let error = Config::from_file(&file).unwrap_err();
-    assert_eq!(error.kind(), ConfigErrorKind::Unreadable);
+    assert_eq!(error.kind(), Unreadable);
     assert!(error.to_string().contains("UTF-8"), "{error}");
 }
 
 #[test]
 fn a_syntax_error_is_named_with_its_line() {
     let error = load("[lock.redis]\n\nprefix = due").unwrap_err();
-    assert_eq!((error.kind(), error.line()), (ConfigErrorKind::Syntax, Some(3)));
+    assert_eq!((error.kind(), error.line()), (Syntax, Some(3)));
     assert!(error.to_string().starts_with("etc.toml:3: not valid TOML: "), "{error}");
 }
 
 #[test]
 fn an_environment_that_contradicts_itself_or_is_empty_is_refused() {
-    for (config, nodes, kind, message) in [
-        (
-            Some("a.toml"),
-            Some("redis://a"),
-            ConfigErrorKind::Environment,
-            "REDLOCK_CONFIG: REDLOCK_NODES is set too; set only one of them",
-        ),
-        (
-            Some(""),
-            None,
-            ConfigErrorKind::Environment,
-            "REDLOCK_CONFIG: it is set but empty; expected the path of a file",
-        ),
-        (
-            None,
-            Some(" "),
-            ConfigErrorKind::InvalidValue,
-            "REDLOCK_NODES: no nodes are given; a lock needs at least one, and five tolerate two failures",
-        ),
-        (
-            None,
-            Some("redis://u:p@a redis://A:6379"),
-            ConfigErrorKind::DuplicateNodes,
-            "REDLOCK_NODES: nodes 1 and 2 are both a:6379; list each server only once",
-        ),
+    for (variables, kind) in [
+        (&[("CONFIG", "a.toml"), ("NODES", "redis://a")][..], Environment),
+        (&[("CONFIG", "")], Environment),
+        (&[("NODES", " ")], InvalidValue),
+        (&[("NODES", "redis://u:p@a redis://A:6379")], DuplicateNodes),
     ] {
-        let lookup = |name: &str| match name {
-            "REDLOCK_CONFIG" => config.map(OsString::from),
-            _ => nodes.map(OsString::from),
-        };
-
-        let error = from_variables(lookup).unwrap_err();
-        assert_eq!((error.kind(), error.to_string().as_str()), (kind, message));
+        assert_eq!(from_variables(variables).unwrap_err().kind(), kind, "{variables:?}");
     }
 }

@@ -3,16 +3,6 @@
 use super::*;
 use crate::Locks;
 
-fn with(variables: &[(&str, &str)]) -> Result<Config, String> {
-    let lookup = |name: &str| {
-        variables
-            .iter()
-            .find(|(key, _)| name == format!("REDLOCK_{key}"))
-            .map(|(_, value)| OsString::from(value))
-    };
-    from_variables(lookup).map(Option::unwrap).map_err(|error| error.to_string())
-}
-
 #[test]
 fn variables_accept_usual_spellings() {
     for (name, plain, typed) in [
@@ -22,7 +12,7 @@ fn variables_accept_usual_spellings() {
         ("NODE_SET", "7", &[" 7\r\n"]),
         ("NODES", "a,b", &["\u{feff}REDIS://A,\r\n\tb,\r\n"]),
     ] {
-        let read = |value| with(&[(name, value), ("NODES", "a")]).unwrap();
+        let read = |value| from_variables(&[(name, value), ("NODES", "a")]).unwrap();
         typed.iter().for_each(|value| assert_eq!(read(*value), read(plain), "{value:?}"));
     }
 }
@@ -69,7 +59,7 @@ fn mistyped_list_names_the_cause() {
 
 #[test]
 fn passwords_keep_case_and_white_space() {
-    let config = with(&[("NODES", "a"), ("USERNAME", "App\r"), ("PASSWORD", " Pw\r")]).unwrap();
+    let config = from_variables(&[("NODES", "a"), ("USERNAME", "App\r"), ("PASSWORD", " Pw\r")]).unwrap();
     assert_eq!(config.nodes, [NodeConfig::Redis(Box::new(RedisConfig::new("a").login("App", " Pw\r")))]);
 }
 
@@ -82,8 +72,12 @@ fn access_variables_equal_their_keys() {
     let keys = format!(
         "[lock.redlock]\nnodes = ['rediss://a', 'b']\nusername = 'u'\npasswordFile = {path:?}\ncaFile = {path:?}"
     );
-    let config =
-        with(&[("NODES", "rediss://a,b"), ("USERNAME", "u"), ("PASSWORD_FILE", &typed), ("CA_FILE", &typed)]);
+    let config = from_variables(&[
+        ("NODES", "rediss://a,b"),
+        ("USERNAME", "u"),
+        ("PASSWORD_FILE", &typed),
+        ("CA_FILE", &typed),
+    ]);
     assert_eq!(config.unwrap(), load(&keys).unwrap());
 }
 
@@ -99,14 +93,14 @@ fn other_settings_override_access_variables() {
         (&[("NODES", "a"), ("PASSWORD", "pw")], &all[..1]),
         (&[("NODES", "rediss://a")], &all.map(|(name, _)| (name, ""))),
     ] {
-        assert_eq!(with(&[given, added].concat()).unwrap(), with(given).unwrap());
+        assert_eq!(from_variables(&[given, added].concat()).unwrap(), from_variables(given).unwrap());
     }
 }
 
 #[test]
 fn missing_file_names_its_variable() {
     for name in ["PASSWORD_FILE", "CA_FILE"] {
-        let error = with(&[("NODES", "rediss://a"), (name, "hunter2")]).unwrap_err();
+        let error = from_variables(&[("NODES", "rediss://a"), (name, "hunter2")]).unwrap_err().to_string();
         assert!(error.contains(name) && !error.contains("hunter2"), "{error}");
     }
 }

@@ -12,7 +12,7 @@ fn login_and_tls_are_read_alike() {
             NodeConfig::from_url(&format!("{scheme}{rest}")).unwrap().server().unwrap().access.clone()
         };
 
-        assert_eq!(access("://u%40:p%2F:%C3%A9@h").login, Login::new("u@", "p/:é"), "{scheme}");
+        assert_eq!(access("://u%40:%2F:%3A%23%C3%A9@h").login, Login::new("u@", "/::#é"), "{scheme}");
         assert_eq!(access("://u:100%@h").login, Login::new("u", "100%"), "{scheme}");
         assert_eq!(NodeConfig::from_url(&format!("{scheme}://:@h/")).is_ok(), scheme != "zookeeper");
         assert!(access("s://h").tls.is_some() && access("://h").tls.is_none(), "{scheme}");
@@ -34,7 +34,9 @@ fn mistakes_are_refused_without_the_password() {
         "u:hunter2@h?x",
         "u:hunter2@h\n:1",
         "u:x/hunter2@h",
+        "u:hunter2/x@h",
         "u:x#hunter2@h",
+        "u:x?hunter2@h",
         "u:hunter2%ff@h",
     ];
     for scheme in SCHEMES {

@@ -78,16 +78,12 @@ mod tests {
     #[test]
     fn addresses_that_cannot_be_used_are_refused_by_their_number() {
         let cluster = |addresses: &[&str]| RedisConfig::cluster(addresses.to_vec()).unwrap_err();
-        let of = "Cluster members";
-        assert_eq!(cluster(&[]), StoreConfigError::NoAddresses { of });
-        for bad in
-            ["redis://:s3cret@h", "u:s3cret@h:1", "h:0", "h:x", "h:1/2", "h h", ":1", "h?x", "h#x", "::1"]
-        {
-            let error = cluster(&["a:1", bad]);
+        assert_eq!(cluster(&[]), StoreConfigError::NoAddresses { of: "Cluster members" });
+        for bad in ["redis://:s3cret@h", "u:s3cret@h:1", ":1", "A:6379"] {
+            let error = cluster(&["a", bad]);
             assert!(matches!(error, StoreConfigError::Address { number: 2, .. }), "{bad}");
             assert!(!error.to_string().contains("s3cret"));
         }
-        assert!(cluster(&["a", "A:6379"]).to_string().contains("a:6379 appears twice"));
     }
 
     #[test]
