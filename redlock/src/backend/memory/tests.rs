@@ -1,59 +1,21 @@
-//! Tests exact limits and internals, with a manual clock. The conformance suite checks the contract
+//! Tests exact limits and internals, on virtual time. The conformance suite checks the contract
 //! of `Node`.
 
-#[cfg(feature = "testing")]
+#![cfg(feature = "testing")]
+
 mod guard;
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
 
 use super::*;
-use crate::env::RandomError;
 use crate::id::{OwnerToken, Ttl};
 use crate::node::{Grant, Refusal};
-
-/// A clock that stands still until it is moved.
-#[derive(Debug)]
-struct Clock(Arc<AtomicU64>);
-
-impl Clock {
-    fn pass(&self, duration: Duration) {
-        self.0.fetch_add(duration.as_nanos() as u64, Ordering::Relaxed);
-    }
-}
-
-impl Env for Clock {
-    fn now(&self) -> Instant {
-        Instant::from_nanos(self.0.load(Ordering::Relaxed))
-    }
-
-    fn wall_micros(&self) -> u64 {
-        self.now().as_nanos() / 1_000
-    }
-
-    /// Checks the clock on each poll, and never wakes the task.
-    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        let now = Arc::clone(&self.0);
-        Box::pin(std::future::poll_fn(move |_| match now.load(Ordering::Relaxed) >= at.as_nanos() {
-            true => std::task::Poll::Ready(()),
-            false => std::task::Poll::Pending,
-        }))
-    }
-
-    fn fill_random(&self, _bytes: &mut [u8]) -> Result<(), RandomError> {
-        unreachable!("the table draws nothing")
-    }
-
-    fn spawn(&self, _task: BoxFuture<'static, ()>) {
-        unreachable!("the table spawns nothing")
-    }
-}
+use crate::testing::virtual_env::VirtualEnv;
 
 struct Bench {
-    clock: Arc<Clock>,
+    clock: VirtualEnv,
     node: Arc<MemoryNode>,
 }
 
@@ -62,8 +24,8 @@ const A: OwnerToken = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
 const B: OwnerToken = OwnerToken::from_bytes([2; OwnerToken::BYTES]);
 
 fn bench() -> Bench {
-    let clock = Arc::new(Clock(Arc::new(AtomicU64::new(1_000_000_000_000))));
-    Bench { node: MemoryNode::start("memory".into(), clock.clone(), Default::default()), clock }
+    let clock = VirtualEnv::new(1);
+    Bench { node: MemoryNode::start("memory".into(), clock.env(), Default::default()), clock }
 }
 
 fn name(text: &str) -> LockName {
@@ -126,9 +88,9 @@ const SECOND: Duration = Duration::from_secs(1);
 fn lock_expires_exactly_at_its_ttl() {
     let bench = bench();
     bench.acquire(A);
-    bench.clock.pass(TTL - Duration::from_nanos(1));
+    bench.clock.advance(TTL - Duration::from_nanos(1));
     assert_eq!(bench.acquire(B), held(Duration::from_nanos(1)));
-    bench.clock.pass(Duration::from_nanos(1));
+    bench.clock.advance(Duration::from_nanos(1));
     assert_eq!(bench.inspect(), Inspection::new(false, None));
     assert!(!bench.release(A, None).was_held);
     assert_eq!(bench.acquire(B), granted());
@@ -144,7 +106,7 @@ fn deadline_is_exact() {
     assert_eq!(acquire(past), refusal(RefusalReason::Stale));
     assert!(!bench.inspect().held);
     assert_eq!(acquire(now), granted(), "the deadline itself is in time");
-    bench.clock.pass(SECOND);
+    bench.clock.advance(SECOND);
     assert_eq!(extend(now), refusal(RefusalReason::Stale));
     assert_eq!(bench.inspect().remaining, Some(TTL - SECOND));
 }
@@ -154,7 +116,7 @@ fn release_settles_only_after_the_deadline() {
     let bench = bench();
     let deadline = bench.now();
     assert_eq!(bench.release(A, Some(deadline)), Released::new(false, false), "one could still be run now");
-    bench.clock.pass(Duration::from_nanos(1));
+    bench.clock.advance(Duration::from_nanos(1));
     assert_eq!(bench.release(A, Some(deadline)), Released::new(false, true));
 }
 
@@ -165,7 +127,7 @@ fn names_that_expire_do_not_fill_the_memory() {
     for number in 0..100_000_u32 {
         let request = AcquireRequest::new(name(&number.to_string()), A, ttl, bench.in_time());
         assert_eq!(bench.node.acquire_now(&request), granted());
-        bench.clock.pass(Duration::from_micros(10));
+        bench.clock.advance(Duration::from_micros(10));
     }
     // About a thousand locks are held at any one time.
     let table = lock(&bench.node.table);
@@ -186,7 +148,6 @@ fn identity_and_debug_omit_the_table() {
     assert_eq!(format!("{:?}", bench.node), "MemoryNode { address: \"memory\", .. }");
 }
 
-#[cfg(feature = "testing")]
 #[test]
 fn a_crash_forgets_every_lock() {
     let bench = bench();
@@ -204,9 +165,9 @@ fn watch_follows_extensions() {
     let mut watch = at_once(bench.node.clone().watch(name("x")));
     assert!((&mut watch).now_or_never().is_none());
     bench.extend_for(A, 2 * TTL);
-    bench.clock.pass(TTL);
+    bench.clock.advance(TTL);
     assert!((&mut watch).now_or_never().is_none());
-    bench.clock.pass(TTL);
+    bench.clock.advance(TTL);
     at_once(watch);
 }
 

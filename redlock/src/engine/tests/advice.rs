@@ -20,13 +20,14 @@ fn advises_init(fleet: &Fleet, locks: &Locks) -> bool {
 }
 
 #[test]
-fn new_nodes_get_the_advice_while_their_markers_are_being_read() {
-    for not_ready in [3..4, 3..5, NEW_NODES] {
+fn new_nodes_get_the_advice_only_while_their_markers_are_being_read() {
+    use NodeErrorKind::{NotReady, ReadOnly};
+    for (failing, kind) in [(3..4, NotReady), (3..5, NotReady), (NEW_NODES, NotReady), (3..4, ReadOnly)] {
         let fleet = Fleet::new(3);
         let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
-        fail_acquires(&fleet, not_ready.clone(), NodeErrorKind::NotReady);
+        fail_acquires(&fleet, failing.clone(), kind);
 
-        assert!(advises_init(&fleet, &locks), "{not_ready:?}");
+        assert_eq!(advises_init(&fleet, &locks), kind == NotReady, "{failing:?} {kind:?}");
     }
 }
 
@@ -38,15 +39,6 @@ fn new_nodes_get_the_advice_before_their_markers_are_written() {
     fail_acquires(&fleet, NEW_NODES, NodeErrorKind::NotReady);
 
     assert!(advises_init(&fleet, &locks));
-}
-
-#[test]
-fn new_nodes_with_another_failure_get_no_advice() {
-    let fleet = Fleet::new(3);
-    let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
-    fail_acquires(&fleet, 3..4, NodeErrorKind::ReadOnly);
-
-    assert!(!advises_init(&fleet, &locks));
 }
 
 #[test]

@@ -11,8 +11,8 @@ fn config() -> NodeSetConfig {
 }
 
 fn guarded() -> Bench {
-    let clock = Arc::new(Clock(Arc::new(AtomicU64::new(1_000_000_000_000))));
-    Bench { node: MemoryNode::guarded("memory", clock.clone(), Protections::default()), clock }
+    let clock = VirtualEnv::new(1);
+    Bench { node: MemoryNode::guarded("memory", clock.env(), Protections::default()), clock }
 }
 
 impl Bench {
@@ -75,11 +75,11 @@ fn unmarked_node_grants_and_restores_nothing() {
 fn admission_waits_for_the_quarantine() {
     let bench = guarded();
     bench.quarantine(1);
-    bench.clock.pass(LASTS - SECOND);
+    bench.clock.advance(LASTS - SECOND);
     let admit = Mark::Admit { floor: FLOOR };
     bench.mark(admit);
     assert_eq!(bench.marker().unwrap().floor, None);
-    bench.clock.pass(SECOND);
+    bench.clock.advance(SECOND);
     assert_eq!(bench.acquire(A), quarantined(Some(LASTS)), "a client must end the quarantine");
     bench.mark(admit);
     assert_eq!(bench.marker().unwrap().floor, Some(FLOOR));

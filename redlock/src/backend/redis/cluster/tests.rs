@@ -40,6 +40,12 @@ pub(super) fn start(seeds: &[&FakeRedis], env: Arc<ManualEnv>) -> Arc<RedisClust
     RedisClusterNode::start(config.connect_timeout(TEST_TIMEOUT), env, Protections::default()).unwrap()
 }
 
+async fn probed(seeds: &[&FakeRedis]) -> Arc<RedisClusterNode> {
+    let node = start(seeds, ManualEnv::new());
+    Arc::clone(&node).probe().await.unwrap();
+    node
+}
+
 /// The verdict after the replies of all seeds.
 async fn final_verdict(seeds: &mut Seeds<'_>) -> Verdict {
     let mut verdict = seeds.compare().await;
@@ -114,8 +120,7 @@ async fn master_that_has_joined_another_cluster_does_not_lead_the_client_there()
     let other = single().await;
     report(&seed, &[&master]);
     report(&master, &[&other]);
-    let node = start(&[&seed], ManualEnv::new());
-    Arc::clone(&node).probe().await.unwrap();
+    let node = probed(&[&seed]).await;
 
     let before = node.map().unwrap();
     node.state.request_refresh(master.address.clone());
@@ -178,8 +183,7 @@ async fn list_includes_later_pages() {
 #[tokio::test]
 async fn conflict_keeps_the_clock_lag_of_the_masters() {
     let [first, second] = pair().await;
-    let node = start(&[&first, &second], ManualEnv::new());
-    Arc::clone(&node).probe().await.unwrap();
+    let node = probed(&[&first, &second]).await;
     node.state.masters()[0].node_clock().deadline(START);
     first.state().time -= 10_000_000;
     Arc::clone(&node).probe().await.unwrap();
@@ -214,8 +218,7 @@ async fn new_process_is_in_quarantine_only_if_its_cluster_is_new() {
 #[tokio::test]
 async fn frozen_master_gets_no_query_beside_a_reconnect() {
     let member = single().await;
-    let node = start(&[&member], ManualEnv::new());
-    Arc::clone(&node).probe().await.unwrap();
+    let node = probed(&[&member]).await;
     let master = node.state.masters().remove(0);
 
     member.state().is_stalled = true;
@@ -236,8 +239,7 @@ async fn frozen_master_gets_no_query_beside_a_reconnect() {
 async fn query_shares_only_the_timeout_of_a_reconnect() {
     for (cause, expected) in [(Cause::Silent, Some(Cause::Silent)), (Cause::CannotServe, None)] {
         let member = single().await;
-        let node = start(&[&member], ManualEnv::new());
-        Arc::clone(&node).probe().await.unwrap();
+        let node = probed(&[&member]).await;
         let master = node.state.masters().remove(0);
 
         let reconnect = master.state.turn.lock().await;
@@ -254,8 +256,7 @@ async fn query_shares_only_the_timeout_of_a_reconnect() {
 async fn idle_client_learns_of_a_new_member_before_the_old_one_leaves() {
     let old = single().await;
     let new = single().await;
-    let node = start(&[&old], ManualEnv::new());
-    Arc::clone(&node).probe().await.unwrap();
+    let node = probed(&[&old]).await;
     Arc::clone(&node).examine().await.unwrap();
 
     report(&old, &[&old, &new]);
@@ -270,8 +271,7 @@ async fn idle_client_learns_of_a_new_member_before_the_old_one_leaves() {
 #[tokio::test]
 async fn grant_does_not_count_if_a_quarantine_began_meanwhile() {
     let member = single().await;
-    let node = start(&[&member], ManualEnv::new());
-    Arc::clone(&node).probe().await.unwrap();
+    let node = probed(&[&member]).await;
 
     let mut vote = Arc::clone(&node).acquire(AcquireRequest::new(name(), OWNER, TTL, START));
     assert!(futures::poll!(&mut vote).is_pending());

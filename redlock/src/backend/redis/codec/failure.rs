@@ -398,61 +398,25 @@ mod tests {
         }
     }
 
-    /// The exact error replies of Redis 6.2, 7.0 and 8.2 and Valkey 9.1.
+    /// Error replies of Redis and Valkey that the recordings lack.
     #[test]
     fn refusal_reason_is_found_in_every_reply_format() {
         use NodeErrorKind::{Denied, Moved, NotReady, ReadOnly, Unsupported, WrongType};
         for (text, kind) in [
-            ("WRONGTYPE Operation against a key holding the wrong kind of value", WrongType),
-            (
-                "WRONGTYPE Operation against a key holding the wrong kind of value script: on @user_script:1.",
-                WrongType,
-            ),
-            (
-                "ERR Error running script (call to f_0a): @user_script:1: WRONGTYPE Operation against a key",
-                WrongType,
-            ),
             ("@user_script:2: WRONGTYPE Operation against a key holding the wrong kind of value", WrongType),
-            (
-                "ERR Error running script (call to f_0a): @user_script:2: @user_script: 2: -OOM command not",
-                ReadOnly,
-            ),
             ("@user_script: 1: -OOM command not allowed when used memory > 'maxmemory'.\r\n", ReadOnly),
-            (
-                "OOM command not allowed when used memory > 'maxmemory'. script: 0a, on @user_script:2.",
-                ReadOnly,
-            ),
             ("ERR OOM command not allowed when used memory > 'maxmemory'.", ReadOnly),
-            ("READONLY You can't write against a read only replica.", ReadOnly),
             ("@user_script: 1: -READONLY You can't write against a read only replica.", ReadOnly),
-            ("NOREPLICAS Not enough good replicas to write. script: 0a, on @user_script:2.", ReadOnly),
             ("MISCONF Redis is configured to save RDB snapshots, but it's currently unable to", ReadOnly),
-            ("NOPERM this user has no permissions to run the 'evalsha' command or its subcommand", Denied),
-            ("NOPERM User locker has no permissions to run the 'evalsha' command", Denied),
-            ("NOPERM No permissions to access a key", Denied),
-            (
-                "ERR Error running script (call to f_0a): @user_script:2: @user_script: 2: The user executing the \
-                 script can't run this command or subcommand",
-                Denied,
-            ),
             (
                 "=[C]: -1: The user executing the script can't access at least one of the keys mentioned",
                 Denied,
             ),
-            ("ERR The user executing the script can't run this command or subcommand script: 0a", Denied),
-            ("ERR ACL failure in script: User locker has no permissions to run the 'set' command", Denied),
-            ("ERR ACL failure in script: No permissions to access a key script: on @user_script:1.", Denied),
-            ("ERR AUTH <password> called without any password configured for the default user.", Denied),
-            ("NOSCRIPT No matching script.", NotReady),
             ("LOADING Redis is loading the dataset in memory", NotReady),
-            ("BUSY Redis is busy running a script.", NotReady),
             ("ASK 3999 127.0.0.1:6381", NotReady),
             ("CLUSTERDOWN Hash slot not served", NotReady),
-            ("ERR DB index is out of range", Unsupported),
             ("ERR unknown command `CONFIG`, with args beginning with: `GET`, `x: OOM`, ", Unsupported),
-            ("ERR Unknown Redis command called from script script: 0a, on @user_script:1.", Unsupported),
             ("@user_script: 1: Unknown Redis command called from Lua script", Unsupported),
-            ("ERR Unknown command called from script script: on @user_script:1.", Unsupported),
             ("MOVED 3999 127.0.0.1:6381", Moved),
             ("ERR Script attempted to access a non local key in a cluster node script: 0a", Moved),
         ] {

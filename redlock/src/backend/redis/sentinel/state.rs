@@ -194,24 +194,21 @@ mod tests {
     use crate::backend::connection::fixture::{MAX_TTL, START, local};
     use crate::protocol::safety::failover::{Decision, ListedReplica, Listing, PendingGrant};
 
-    #[test]
-    fn replica_that_sentinels_may_choose_or_have_chosen_holds_back_grants() {
-        let eligible = MonitoredReplica {
+    fn silent_replica() -> MonitoredReplica {
+        MonitoredReplica {
             address: local(2),
             is_promoted: false,
-            is_eligible: true,
-            silence: Duration::ZERO,
-            down_after: None,
-            replica_for: None,
-        };
-        let promoted = MonitoredReplica {
-            address: local(2),
-            is_promoted: true,
             is_eligible: false,
             silence: MAX_TTL,
             down_after: None,
             replica_for: None,
-        };
+        }
+    }
+
+    #[test]
+    fn replica_that_sentinels_may_choose_or_have_chosen_holds_back_grants() {
+        let eligible = MonitoredReplica { is_eligible: true, silence: Duration::ZERO, ..silent_replica() };
+        let promoted = MonitoredReplica { is_promoted: true, ..silent_replica() };
 
         for replica in [eligible, promoted] {
             let state = FailoverState::default();
@@ -230,15 +227,7 @@ mod tests {
     #[test]
     fn master_and_its_replicas_are_known() {
         let state = FailoverState::default();
-        let named = MonitoredReplica {
-            address: local(2),
-            is_promoted: false,
-            is_eligible: false,
-            silence: MAX_TTL,
-            down_after: None,
-            replica_for: None,
-        };
-        state.follow(&local(1), vec![named]);
+        state.follow(&local(1), vec![silent_replica()]);
 
         // Another replica joins later, and then leaves its master.
         let joined = ListedReplica { address: local(3), acknowledged: Some(0), lag: Duration::ZERO };

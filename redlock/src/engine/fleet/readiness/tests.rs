@@ -111,6 +111,9 @@ fn wait_ends_with_a_quorum() {
         "it waits for others"
     );
     assert_eq!(of(3, [refuses(1), refuses(2), quarantined(3, 12)]).ready_in(), None);
+
+    // The first admission makes the second wait for the silent node.
+    assert_eq!(of(3, [quarantined(1, 7), quarantined(2, 12), refuses(3)]).ready_in(), Some(secs(42)));
 }
 
 #[test]
@@ -157,11 +160,6 @@ fn init_is_advised_only_for_new_nodes() {
         let text = changed(1, [quarantined(1, 12)], |snapshot| snapshot.usage = usage).to_string();
         assert_eq!(text.contains("redlock init"), is_advised, "{text}");
     }
-}
-
-#[test]
-fn first_admission_makes_the_second_wait_for_a_silent_node() {
-    assert_eq!(of(3, [quarantined(1, 7), quarantined(2, 12), refuses(3)]).ready_in(), Some(secs(42)));
 }
 
 #[test]

@@ -95,13 +95,9 @@ fn level_follows_the_distance_in_both_directions() {
 }
 
 #[test]
-fn clocks_far_from_each_other_are_blamed() {
+fn only_clocks_far_from_the_others_are_blamed() {
     assert_eq!(blamed(&[0, 40_000, 80_000]), [0, 2]);
     assert_eq!(blamed(&[0, 25_000, LIMIT]), [0; 0]);
-}
-
-#[test]
-fn one_wrong_clock_is_blamed_alone() {
     for offsets in [[0, 0, 90_000], [0, 10_000, 55_000], [0, 35_000, 90_000]] {
         assert_eq!(blamed(&offsets), [2], "{offsets:?}");
     }
