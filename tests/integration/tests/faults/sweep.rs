@@ -56,13 +56,10 @@ sweeps! {
     on_three_redis: Store::start(Layout::ThreeRedis, 3), [LOSSES, DELAYS];
     on_memcached: Store::start(Layout::OneMemcached, 1), [LOSSES, DELAYS];
     on_zookeeper: Store::start(Layout::ZooKeeper, 1), [LOSSES, DELAYS];
-    #[cfg(feature = "etcd")]
     on_one_etcd: Store::start(Layout::Etcd, 1), [LOSSES, DELAYS, &[StreamLate(LONG), StreamLate(2 * LONG)]];
     // With these faults, a second member runs the request too.
-    #[cfg(feature = "etcd")]
     on_three_etcd: Store::start(Layout::Etcd, 3), [[ReplyLost, Orphan(SHORT), StreamLate(LONG)]];
     // TLS changes only how a broken connection is reported.
-    #[cfg(feature = "etcd")]
     on_etcd_with_tls: Store::start_etcd_with_tls(), [[ReplyLost, Garbage]];
 }
 

@@ -22,12 +22,8 @@ fn election_works_on_every_kind_of_node() {
     let zookeeper = ZooKeeperEnsemble::start(1).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let file = format!("file://{}", directory.path().join("locks").display());
-    #[allow(unused_mut, reason = "without etcd")]
-    let mut urls = vec![redis.url(), memcached.url(), zookeeper.url(), file];
-    #[cfg(feature = "etcd")]
     let etcd = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
-    #[cfg(feature = "etcd")]
-    urls.push(etcd.url());
+    let urls = [redis.url(), memcached.url(), zookeeper.url(), file, etcd.url()];
     let memory = MemoryNode::new("memory", real_env().unwrap());
 
     let [one, other, third] = [(), (), ()].map(|()| {

@@ -49,7 +49,6 @@ table! {
     // The client of each store has a log of its own.
     log_blocks_beside_memcached: log_beside_memcached, Blocks, ALL;
     log_blocks_beside_zookeeper: log_beside_zookeeper, Blocks, ALL;
-    #[cfg(feature = "etcd")]
     log_blocks_beside_etcd: callbacks::log_beside_etcd, Blocks, ALL;
     log_blocks_beside_a_directory: log_beside_a_directory, Blocks, ALL;
     #[ignore = "second tier: needs much CPU time"]
@@ -58,7 +57,6 @@ table! {
     log_blocks_beside_a_cluster: log_beside_a_cluster, Blocks, ALL;
     #[ignore = "second tier: needs much CPU time"]
     log_panics_beside_zookeeper: log_beside_zookeeper, Panics, ALL;
-    #[cfg(feature = "etcd")]
     #[ignore = "second tier: needs much CPU time"]
     log_panics_beside_etcd: callbacks::log_beside_etcd, Panics, ALL;
 }

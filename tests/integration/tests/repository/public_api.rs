@@ -110,7 +110,6 @@ fn types_of_stores_have_their_traits() {
     }
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn types_of_etcd_have_their_traits() {
     use redlock::backend::etcd::*;

@@ -36,14 +36,6 @@ macro_rules! store_tests {
     ($behaviour:ident, $attributes:tt, [$($store:ident),+]) => {
         $(store_tests!($behaviour, $attributes, $store);)+
     };
-    ($behaviour:ident, [$($attribute:tt)*], etcd) => {
-        #[cfg(feature = "etcd")]
-        #[test]
-        $($attribute)*
-        fn etcd() {
-            super::$behaviour(crate::every_store::stores::etcd());
-        }
-    };
     ($behaviour:ident, [$($attribute:tt)*], $store:ident) => {
         #[test]
         $($attribute)*

@@ -2,7 +2,6 @@
 //!
 //! `tests/compat/formats/README.md` describes the fixtures.
 
-#[cfg(feature = "etcd")]
 mod etcd_node;
 mod file_node;
 mod fixture;

@@ -8,7 +8,6 @@ mod busy;
 mod conformance;
 mod connecting;
 mod emptied;
-#[cfg(feature = "etcd")]
 mod etcd_node;
 mod file_node;
 mod formats;

@@ -71,7 +71,6 @@ minorities! {
         hangs,
         requires_a_login,
     }
-    #[cfg(feature = "etcd")]
     etcd_beside_two_redis {
         is_down,
         #[ignore = "second tier: needs much CPU time"]
@@ -90,7 +89,6 @@ minorities! {
         #[ignore = "second tier: needs much CPU time"]
         is_emptied => "quarantine",
     }
-    #[cfg(feature = "etcd")]
     member_of_etcd {
         #[ignore = "second tier: needs much CPU time"]
         is_down,

@@ -172,7 +172,6 @@ fn started_node_has_the_guard_and_can_be_initialised(store: Store) {
     let env = redlock::testing::real_env().unwrap();
     let protections = redlock::Protections::default();
     let node: Arc<dyn redlock::node::Node> = match store.layout {
-        #[cfg(feature = "etcd")]
         Layout::Etcd => {
             use redlock::backend::etcd::{EtcdConfig, EtcdNode};
             let config = EtcdConfig::from_url(&ensemble.url).unwrap().connect_timeout(LIMIT);
@@ -200,7 +199,6 @@ fn assert_guard_needs_no_further_permission(url: &str) {
     assert_grants_at_once(&builder(long).build_blocking().unwrap());
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn documented_etcd_role_suffices() {
     let ensemble = redlock::testing::servers::EtcdEnsemble::options().auth().start(1).unwrap();

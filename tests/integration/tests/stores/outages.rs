@@ -80,7 +80,6 @@ fn only_a_new_sentinel_replies() {
     assert_recovers(&locks);
 }
 
-#[cfg(feature = "etcd")]
 mod etcd {
     use redlock::testing::servers::EtcdEnsemble;
 

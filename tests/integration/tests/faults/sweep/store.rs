@@ -20,7 +20,6 @@ impl Store {
         Self::connect(layout, servers, None).await
     }
 
-    #[cfg(feature = "etcd")]
     pub(super) async fn start_etcd_with_tls() -> Self {
         let files = Certificates::new();
         let options = redlock::testing::servers::EtcdEnsemble::options().args(["--unsafe-no-fsync"]);
@@ -88,7 +87,6 @@ impl Store {
 fn builder(layout: Layout, tls: Option<&Certificates>, addresses: &[String]) -> LocksBuilder {
     let (builder, scheme) = (Locks::builder(), layout.table());
     match (layout, tls) {
-        #[cfg(feature = "etcd")]
         (_, Some(files)) => {
             builder.etcd(redlock::backend::etcd::EtcdConfig::new(addresses).unwrap().tls(files.trusting()))
         }

@@ -44,7 +44,6 @@ fn known_memcached_gets_no_tls_hint() {
     assert_tls_is_not_blamed("memcached", server.address(), "before it answered anything");
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn known_etcd_gets_no_tls_hint() {
     let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();

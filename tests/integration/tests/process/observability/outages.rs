@@ -135,7 +135,6 @@ fn dead_memcached_is_logged_once() {
     });
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn dead_etcd_is_logged_once() {
     isolated(|| {
@@ -156,7 +155,6 @@ fn dead_zookeeper_is_logged_once() {
     });
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn stray_etcd_address_is_logged_once() {
     use redlock_testkit::network::{Network, Protocol};

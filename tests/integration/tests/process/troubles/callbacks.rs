@@ -109,7 +109,6 @@ pub(super) fn log_beside_zookeeper() -> Callback {
     log_beside(patient().nodes([ensemble.url()]), move || ensemble.member(0).restart().unwrap())
 }
 
-#[cfg(feature = "etcd")]
 pub(super) fn log_beside_etcd() -> Callback {
     let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
     log_beside(patient().nodes([ensemble.url()]), move || ensemble.member(0).restart().unwrap())

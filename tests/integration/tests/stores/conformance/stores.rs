@@ -238,7 +238,6 @@ fn an_etcd() {
 }
 
 /// A user's etcd, on which no client has stored an id.
-#[cfg(feature = "etcd")]
 fn new_etcd() -> (Servers, Subject) {
     let servers = crate::every_store::stores::etcd().start().servers;
     servers.flush().unwrap();
@@ -251,7 +250,6 @@ fn new_etcd() -> (Servers, Subject) {
     (servers, subject)
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn raised_counter_of_one_check_fails_no_other_on_a_new_etcd() {
     let (_servers, subject) = new_etcd();
@@ -261,7 +259,6 @@ fn raised_counter_of_one_check_fails_no_other_on_a_new_etcd() {
     }
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn new_etcd_passes_all_checks_side_by_side() {

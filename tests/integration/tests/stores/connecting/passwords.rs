@@ -44,7 +44,6 @@ fn silent_port_of_any_store_gets_no_password() {
         ("redis", b"*1\r\n$4\r\nPING"),
         ("memcached", b"version"),
         ("zookeeper", b"ruok"),
-        #[cfg(feature = "etcd")]
         ("etcd", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04"),
     ];
     for (scheme, greeting) in stores {

@@ -142,7 +142,6 @@ fn assert_holder_outlasts_new_certificates(store: Store) {
     assert_renews(&guard);
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn an_etcd_holder_outlasts_new_certificates() {
     assert_holder_outlasts_new_certificates(stores::etcd());
@@ -154,7 +153,6 @@ fn a_zookeeper_session_outlasts_new_certificates() {
     assert_holder_outlasts_new_certificates(stores::zookeeper());
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn an_etcd_holder_outlasts_a_new_password() {
     let ensemble = redlock::testing::servers::EtcdEnsemble::options().auth().start(1).unwrap();

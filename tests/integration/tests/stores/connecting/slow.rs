@@ -39,12 +39,7 @@ fn a_timeout_names_the_slow_step() {
     let frozen = frozen.local_addr().unwrap().to_string();
 
     let mut cases = Vec::new();
-    for scheme in [
-        "redis",
-        "memcached",
-        #[cfg(feature = "etcd")]
-        "etcd",
-    ] {
+    for scheme in ["redis", "memcached", "etcd"] {
         let builder = || client(&format!("{scheme}://u:p@node.test"));
         // No step comes before the lookup, so its timeout can be short.
         let hasty = builder().connect_timeout(Duration::from_millis(300));

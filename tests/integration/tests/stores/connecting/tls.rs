@@ -148,7 +148,7 @@ fn unusable_file_is_named_before_any_connection() {
             block_on(builder.build()).unwrap_err().to_string().replace(&nowhere, "ADDRESS")
         };
         let of_redis = message("redis");
-        for scheme in ["memcached", "zookeeper"].into_iter().chain(cfg!(feature = "etcd").then_some("etcd")) {
+        for scheme in ["memcached", "zookeeper", "etcd"] {
             assert_eq!(message(scheme), of_redis, "{scheme}");
         }
         writeln!(messages, "{case}: {}", of_redis.replace(&files.text(""), "")).unwrap();

@@ -121,7 +121,6 @@ pub(crate) fn unguarded_memcached() -> Store {
     }
 }
 
-#[cfg(feature = "etcd")]
 pub(crate) fn etcd() -> Store {
     Store {
         layout: Layout::Etcd,

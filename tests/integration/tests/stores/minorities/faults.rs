@@ -45,7 +45,6 @@ pub(super) fn is_full(setup: &mut Setup) {
     }
 }
 
-#[cfg(feature = "etcd")]
 pub(super) fn is_corrupt(setup: &mut Setup) {
     raise_alarm(setup, "CORRUPT");
 }

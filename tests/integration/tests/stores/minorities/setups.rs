@@ -103,7 +103,6 @@ pub(super) fn one_of_three_sentinels() -> Setup {
     Setup::new(patient().redis(config.connect_timeout(CONNECT_TIMEOUT)), store)
 }
 
-#[cfg(feature = "etcd")]
 pub(super) fn etcd_beside_two_redis() -> Setup {
     first_node(start_one(Layout::Etcd)).beside(Layout::OneRedis)
 }
@@ -112,7 +111,6 @@ pub(super) fn zookeeper_beside_two_redis() -> Setup {
     first_node(start_one(Layout::ZooKeeper)).beside(Layout::OneRedis)
 }
 
-#[cfg(feature = "etcd")]
 pub(super) fn member_of_etcd() -> Setup {
     follower_of(Layout::Etcd)
 }

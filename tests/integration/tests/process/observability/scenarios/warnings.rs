@@ -175,21 +175,15 @@ pub(super) fn redis_certificates_expire(stage: &Stage) {
 pub(super) fn certificates_of_other_stores_expire(stage: &Stage) {
     let files = expiring();
     let memcached = MemcachedServer::options().tls(files.server(true)).start().unwrap();
-    #[cfg(feature = "etcd")]
     let etcd = redlock::testing::servers::EtcdEnsemble::options().tls(files.server(true)).start(1).unwrap();
 
-    let urls = [
-        memcached.url(),
-        #[cfg(feature = "etcd")]
-        etcd.url(),
-    ];
+    let urls = [memcached.url(), etcd.url()];
     let clients = urls.map(|url| stage.init(patient().nodes([url]).tls(files.mutual())));
     let nodes = clients.each_ref().map(|locks| locks.nodes()[0].address());
 
     assert_episodes(stage, &nodes, &CERTIFICATES, || {
         renew(&files);
         memcached.restart().unwrap();
-        #[cfg(feature = "etcd")]
         etcd.member(0).restart().unwrap();
     });
 }
