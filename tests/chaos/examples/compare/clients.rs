@@ -45,6 +45,25 @@ pub(crate) async fn rslock() -> Result<()> {
     }
 }
 
+/// Its lock has one server.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn redissun() -> Result<()> {
+    let mut chaos = Reporter::from_env()?;
+    let client =
+        redissun::Client::builder().url(env::var("REDLOCK_NODES")?).lock_lease(ttl()?).build().await?;
+    let lock = client.lock("job");
+    loop {
+        if let Ok(Some(guard)) = lock.try_lock().await {
+            chaos.report("enter job")?;
+            sleep(STEP).await;
+            chaos.report("leave")?;
+            // The lock may have expired, or its server may be down.
+            let _ = guard.unlock().await;
+        }
+        sleep(STEP).await;
+    }
+}
+
 fn ttl() -> Result<Duration> {
     Ok(Duration::from_millis(env::var("CHAOS_TTL_MS")?.parse()?))
 }

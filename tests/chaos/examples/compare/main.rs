@@ -1,12 +1,11 @@
-//! Runs six lock libraries against several kinds of faults, and prints the table of
+//! Runs seven lock libraries against several kinds of faults, and prints the table of
 //! `tests/chaos/README.md`.
 //!
 //! ```sh
-//! cargo run -p redlock-chaos --example compare -- table --write tests/chaos/README.md
+//! cargo run -p redlock-chaos --features compare --example compare -- table --write tests/chaos/README.md
 //! ```
 //!
-//! One executable has three roles: it makes the table, it is the two clients in Rust, and it is the
-//! tool.
+//! One executable has three roles: it makes the table, it is the clients in Rust, and it is the tool.
 
 mod clients;
 mod table;
@@ -24,6 +23,7 @@ fn main() -> Result<ExitCode> {
         Some("table") => table::run(&table::Options::parse_from(env::args().skip(1)))?,
         Some("redlock") => clients::redlock()?,
         Some("rslock") => clients::rslock()?,
+        Some("redissun") => clients::redissun()?,
         _ => return Ok(redlock_chaos::command::main()),
     }
     Ok(ExitCode::SUCCESS)

@@ -37,6 +37,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         ("pottery", "5", python()),
         ("node-redlock", "5", vec!["node".into(), install_node_client(sources, &folder)?]),
         ("redis-py", "1", python()),
+        ("redissun", "1", vec![tool.clone()]),
     ];
     let titles =
         FAULTS.map(|faults| faults.map_or("default faults".to_owned(), |faults| format!("`{faults}`")));
