@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::select;
 use redlock::backend::memory::MemoryNode;
-use redlock::node::{AcquireRequest, Node, Reply};
+use redlock::node::{AcquireRequest, Fence, Node, ReleaseRequest, Reply};
 use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::virtual_env::{ClientClock, ClientEnv, VirtualEnv};
 use redlock::{
@@ -20,6 +20,14 @@ pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(crate) fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
+}
+
+/// Polls a future once, which sends its requests. It must not complete yet.
+#[track_caller]
+pub(crate) fn begin<F: Future>(future: F) -> Pin<Box<F>> {
+    let mut future = Box::pin(future);
+    assert!((&mut future).now_or_never().is_none());
+    future
 }
 
 /// A simulation with some nodes in it.
@@ -98,7 +106,15 @@ impl World {
 
     /// A client that has started at once, and now has this delay in milliseconds each way.
     pub(crate) fn distant_client(&self, delay: u64) -> Client {
-        let client = self.client();
+        self.distant_client_with(delay, |builder| builder)
+    }
+
+    pub(crate) fn distant_client_with(
+        &self,
+        delay: u64,
+        settings: impl FnOnce(LocksBuilder) -> LocksBuilder,
+    ) -> Client {
+        let client = self.client_with(settings);
         client.meets(&Fault::delay(millis(delay), millis(delay)));
         client
     }
@@ -158,6 +174,18 @@ impl World {
         let request = AcquireRequest::new(name, owner, ttl, self.sim.now());
         let reply = self.sim.block_on(Arc::clone(&self.nodes[node]).acquire(request)).unwrap();
         assert!(matches!(reply, Reply::Granted(_)), "{reply:?}");
+    }
+
+    /// Lets the first node count further than the others, so that an acquire of `a` needs a raise.
+    pub(crate) fn count_ahead(&self, span: u64, ttl: Duration) {
+        let (name, owner) = (LockName::new("a").unwrap(), OwnerToken::from_bytes([1; OwnerToken::BYTES]));
+        let node = || Arc::clone(&self.nodes[0]);
+        let mut request =
+            AcquireRequest::new(name.clone(), owner, Ttl::new(ttl).unwrap(), self.sim.now() + ttl);
+        request.fence = Some(Fence::new(u64::MAX, span, ttl));
+
+        self.sim.block_on(node().acquire(request)).unwrap();
+        self.sim.block_on(node().release(ReleaseRequest::new(name, owner, None))).unwrap();
     }
 
     pub(crate) fn since(&self, start: Instant) -> Duration {

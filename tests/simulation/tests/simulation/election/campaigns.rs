@@ -1,7 +1,5 @@
 //! Campaigns and their results.
 
-use std::sync::{Arc, Mutex};
-
 use futures::FutureExt as _;
 use futures::future::join;
 use redlock::testing::faulty::{Fault, Op};
@@ -10,8 +8,8 @@ use redlock::{
     StopReason,
 };
 
-use super::fixture::{NAME, Process, TTL};
-use crate::world::{MS, SECOND, World};
+use super::fixture::{NAME, TTL};
+use crate::world::{MS, SECOND, World, begin};
 
 #[test]
 fn waiting_candidate_leads_right_after_the_release() {
@@ -65,9 +63,13 @@ fn lost_term_cannot_be_resigned() {
     assert!(world.sim.now() <= term.valid_until() && term.remaining().is_zero());
     assert_eq!(term.state(), LockState::Lost(LostReason::Expired));
     assert!(matches!(world.sim.block_on(term.extend()), Err(ExtendError::Lost(_))));
+
+    world.sim.advance(SECOND);
+    assert!(matches!(process.election.health(), Health::Overdue { .. }));
     for _ in 0..2 {
         let refused = world.sim.block_on(leadership.resign()).unwrap_err();
         assert!(matches!(refused, ReleaseError::NotHeld { .. }), "{refused}");
+        assert_eq!(process.election.health(), Health::Standby);
     }
 }
 
@@ -96,8 +98,7 @@ fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
 
     // A candidate can also become ineligible while it waits.
     let mut theirs = world.campaign(&other);
-    let mut campaign = Box::pin(election.campaign());
-    assert!((&mut campaign).now_or_never().is_none());
+    let mut campaign = begin(election.campaign());
     world.sim.advance(SECOND);
 
     election.set_eligible(false);
@@ -181,12 +182,8 @@ fn overdue_leader_and_stalled_renewal_are_unhealthy() {
 #[test]
 fn only_a_leadership_kept_after_its_end_overruns() {
     let world = World::new(5);
-    let overruns = Arc::new(Mutex::new(Vec::new()));
-    let (noted, clock) = (Arc::clone(&overruns), world.sim.env());
-    let note = move |overrun: &redlock::Overrun| {
-        noted.lock().unwrap().push((overrun.epoch, overrun.reason, clock.now()));
-    };
-    let process: Process = world.process_with(|builder| builder, |election| election.on_overrun(note));
+    let (process, overruns) = world.watched_process(|election| election);
+
     // This leader resigns in time.
     let mut leadership = world.campaign(&process);
     process.cut_off();
@@ -194,13 +191,14 @@ fn only_a_leadership_kept_after_its_end_overruns() {
     let _ = world.sim.block_on(leadership.resign());
     world.sim.advance(2 * TTL);
     process.reconnect();
-    assert!(overruns.lock().unwrap().is_empty());
+    assert!(overruns.try_recv().is_err());
 
     let leadership = world.campaign(&process);
     process.cut_off();
     world.sim.advance(2 * TTL);
-    let [(epoch, LostReason::Expired, at)] = overruns.lock().unwrap()[..] else { panic!("{overruns:?}") };
-    assert_eq!(epoch, leadership.epoch());
+    let (overrun, at) = overruns.try_recv().unwrap();
+    assert_eq!((overrun.epoch, overrun.reason), (leadership.epoch(), LostReason::Expired));
+    assert!(overruns.try_recv().is_err());
     // The callback runs at the end of the validity, before another candidate can lead.
     assert!(at.saturating_since(leadership.valid_until()) < MS, "{at:?}");
     drop(leadership);
@@ -212,8 +210,8 @@ fn only_a_leadership_kept_after_its_end_overruns() {
     world.sim.block_on(leadership.lost());
     let lost = world.sim.now();
     world.sim.advance(SECOND / 2);
-    let (_, reason, at) = overruns.lock().unwrap()[1];
-    assert_eq!(reason, LostReason::Missing);
+    let (overrun, at) = overruns.try_recv().unwrap();
+    assert_eq!(overrun.reason, LostReason::Missing);
     assert!(at.saturating_since(lost) <= 100 * MS && at < leadership.valid_until());
 }
 

@@ -1,11 +1,12 @@
 //! Candidates that can be cut off, stopped and killed.
 
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::virtual_env::ClientEnv;
-use redlock::{Election, Leadership, Locks, LocksBuilder};
+use redlock::{Election, Instant, Leadership, Locks, LocksBuilder, Overrun};
 
 use crate::world::{Client, MS, World};
 
@@ -38,6 +39,18 @@ impl World {
             self.start(self.equal_links(1), |builder| locks(builder.ttl(TTL)).build());
         let election = election(locks.election(NAME));
         Process { env, links, locks, election }
+    }
+
+    /// A process, and the calls of its overrun hook with their times.
+    pub(crate) fn watched_process(
+        &self,
+        settings: impl FnOnce(Election) -> Election,
+    ) -> (Process, Receiver<(Overrun, Instant)>) {
+        let (report, overruns) = channel();
+        let clock = self.sim.env();
+        let hook = move |overrun: &Overrun| report.send((overrun.clone(), clock.now())).unwrap();
+
+        (self.process_with(|builder| builder, |election| settings(election).on_overrun(hook)), overruns)
     }
 
     pub(crate) fn campaign(&self, process: &Process) -> Leadership {

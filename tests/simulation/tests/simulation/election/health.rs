@@ -46,50 +46,35 @@ fn break_is_reported_until_a_campaign_or_retirement() {
 }
 
 #[test]
-fn a_panic_of_the_work_is_unhealthy() {
+fn panic_is_unhealthy_until_the_next_run() {
     let world = World::new(5);
     let process = world.process();
-    assert_panics(
-        &world,
-        process.election.run::<(), _, _>(|term| async move { panic!("in {}", term.name()) }),
-    );
+    let election = &process.election;
+
+    assert_panics(&world, election.run::<(), _, _>(|term| async move { panic!("in {}", term.name()) }));
     assert_unhealthy(&world, &process, Health::Panicked, "panicked: in chief");
-}
 
-#[test]
-fn a_panic_of_the_closure_is_unhealthy() {
-    let world = World::new(5);
-    let process = world.process();
-    assert_panics(&world, process.election.run(|_: Term| -> Ready<ControlFlow<()>> { panic!("no work") }));
+    assert_panics(&world, election.run(|_: Term| -> Ready<ControlFlow<()>> { panic!("no work") }));
     assert_unhealthy(&world, &process, Health::Panicked, "panicked: no work");
-}
 
-#[test]
-fn a_panic_that_drops_a_leadership_is_unhealthy() {
-    let world = World::new(5);
-    let process = world.process();
     assert_panics(&world, async {
-        let _leadership = process.election.campaign().await.unwrap();
+        let _leadership = election.campaign().await.unwrap();
         panic!("at work");
     });
     assert_unhealthy(&world, &process, Health::Panicked, "panicked");
 }
 
 #[test]
-fn an_error_of_run_is_unhealthy() {
+fn failed_or_dropped_run_is_unhealthy_until_the_next_one() {
     let world = World::new(5);
     let process = world.process();
+
+    run_and_drop(&world, &process);
+    assert_unhealthy(&world, &process, Health::Cancelled, "was dropped");
+
     let wrong = process.election.clone().ttl(3600 * SECOND);
     world.sim.block_on(wrong.run(|_| ready(ControlFlow::Break(())))).unwrap_err();
     assert_unhealthy(&world, &process, Health::CannotWin, "3600s");
-}
-
-#[test]
-fn a_dropped_run_is_unhealthy() {
-    let world = World::new(5);
-    let process = world.process();
-    run_and_drop(&world, &process);
-    assert_unhealthy(&world, &process, Health::Cancelled, "was dropped");
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! A leader's steps end with its term, and an abandoned one raises no false alarm.
 
 use std::future::pending;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redlock::{Health, StepError, Term};
@@ -96,12 +94,7 @@ async fn hang_in_a_step(term: Term) -> Result<(), StepError> {
 fn abandoned_step_is_neither_a_stall_nor_an_overrun() {
     for is_outage in [false, true] {
         let world = World::new(3);
-        let has_overrun = Arc::new(AtomicBool::new(false));
-        let flag = Arc::clone(&has_overrun);
-        let process = world.process_with(
-            |locks| locks,
-            |election| election.grace(10 * MS).on_overrun(move |_| flag.store(true, Ordering::Relaxed)),
-        );
+        let (process, overruns) = world.watched_process(|election| election.grace(10 * MS));
         drop(process.env.run(process.election.keep_running(hang_in_a_step)));
         world.sim.advance(100 * MS);
 
@@ -123,6 +116,6 @@ fn abandoned_step_is_neither_a_stall_nor_an_overrun() {
         }
 
         assert_eq!(world.within(MS, shutdown).unwrap().unprotected_work, 0);
-        assert!(!has_overrun.load(Ordering::Relaxed));
+        assert!(overruns.try_recv().is_err());
     }
 }

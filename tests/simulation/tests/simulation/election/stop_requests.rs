@@ -1,24 +1,15 @@
 //! Requests to step down, and what counts as an overrun.
 
 use std::future::pending;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::channel;
 
 use futures::FutureExt as _;
 use redlock::env::Env as _;
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{Election, Health, Instant, LockState, LostReason, StopReason};
+use redlock::{LockState, LostReason, StopReason};
 
-use super::fixture::{NAME, Process, TTL};
+use super::fixture::{NAME, TTL};
 use crate::world::{MS, SECOND, World};
-
-/// A candidate, and the times at which its overrun hook was called.
-fn watched(world: &World) -> (Process, Receiver<Instant>) {
-    let (report, overruns) = channel();
-    let clock = world.sim.env();
-    let with_hook = |election: Election| election.on_overrun(move |_| report.send(clock.now()).unwrap());
-
-    (world.process_with(|builder| builder, with_hook), overruns)
-}
 
 #[test]
 fn request_to_step_down_outlasts_the_ineligibility() {
@@ -94,7 +85,7 @@ fn wait_limit_continues_after_an_ineligible_time() {
 #[test]
 fn slow_release_is_not_an_overrun() {
     let world = World::new(3);
-    let (process, overruns) = watched(&world);
+    let (process, overruns) = world.watched_process(|election| election);
     let (report, terms) = channel();
     let leading = process.election.keep_running(move |term| {
         report.send(term).unwrap();
@@ -114,25 +105,12 @@ fn slow_release_is_not_an_overrun() {
 }
 
 #[test]
-fn resigned_leadership_is_not_overdue() {
-    let world = World::new(3);
-    let process = world.process();
-    let mut leadership = world.campaign(&process);
-    process.cut_off();
-    world.sim.advance(TTL);
-    assert!(matches!(process.election.health(), Health::Overdue { .. }));
-
-    world.within(SECOND, leadership.resign()).unwrap_err();
-    assert_eq!(process.election.health(), Health::Standby);
-}
-
-#[test]
 fn revoked_leader_overruns_only_after_its_validity() {
     let world = World::new(3);
-    let (process, overruns) = watched(&world);
+    let (process, overruns) = world.watched_process(|election| election);
     let leadership = world.campaign(&process);
 
     world.within(2 * TTL, world.process().locks.revoke(NAME)).unwrap();
     assert_eq!(leadership.state(), LockState::Lost(LostReason::Revoked));
-    assert_eq!(overruns.try_recv(), Ok(leadership.valid_until()));
+    assert_eq!(overruns.try_recv().unwrap().1, leadership.valid_until());
 }

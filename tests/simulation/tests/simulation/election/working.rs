@@ -7,7 +7,9 @@ use std::sync::mpsc::{Receiver, channel};
 use futures::FutureExt as _;
 use futures::future::join;
 use redlock::env::Env as _;
-use redlock::{Election, ExtendError, Health, LockState, LostReason, StopReason, Term, Working};
+use redlock::{
+    Election, ExtendError, Health, Instant, LockState, LostReason, Overrun, StopReason, Term, Working,
+};
 
 use super::fixture::{NAME, Process, TTL};
 use crate::world::{MS, SECOND, World};
@@ -16,17 +18,14 @@ use crate::world::{MS, SECOND, World};
 struct Leader {
     process: Process,
     terms: Receiver<(Term, Working)>,
-    overruns: Receiver<LostReason>,
+    overruns: Receiver<(Overrun, Instant)>,
 }
 
 fn lead<W>(world: &World, settings: fn(Election) -> Election, work: fn(Term) -> W) -> (Leader, Term, Working)
 where
     W: Future<Output = Result<(), &'static str>> + Send + 'static,
 {
-    let (report, overruns) = channel();
-    let with_hook =
-        |election| settings(election).on_overrun(move |overrun| report.send(overrun.reason).unwrap());
-    let process = world.process_with(|builder| builder, with_hook);
+    let (process, overruns) = world.watched_process(settings);
 
     let (sender, terms) = channel();
     let running = process.election.keep_running(move |term| {
@@ -48,7 +47,7 @@ fn token_of_a_cut_off_leader_overruns_and_defers_the_next_campaign() {
 
     leader.process.cut_off();
     world.sim.advance(TTL);
-    assert_eq!(leader.overruns.try_recv(), Ok(LostReason::Expired));
+    assert_eq!(leader.overruns.try_recv().unwrap().0.reason, LostReason::Expired);
     assert!(matches!(election.health(), Health::Overdue { .. }));
     assert!(election.why_cannot_win().unwrap().contains("work token"));
     assert!(term.working().is_none());
@@ -90,7 +89,7 @@ fn term_is_left_to_expire_after_the_grace() {
 
     let _next = world.campaign(&world.process());
     assert!((end + TTL / 100..end + SECOND).contains(&world.sim.now()));
-    assert_eq!(leader.overruns.try_recv(), Ok(LostReason::Stalled));
+    assert_eq!(leader.overruns.try_recv().unwrap().0.reason, LostReason::Stalled);
     assert_eq!(world.sim.block_on(leader.process.locks.shutdown(TTL)).open_guards, 1);
 }
 

@@ -129,17 +129,6 @@ impl Guard {
         }
     }
 
-    fn step(&self, longest: Duration) -> Result<Step, StepError> {
-        match self {
-            Self::Lock(guard) => guard.step(longest),
-            Self::Permit(permit) => permit.step(longest),
-            Self::Leadership(leadership) => leadership.step(longest),
-            Self::BlockingLock(guard) => guard.step(longest),
-            Self::BlockingPermit(permit) => permit.step(longest),
-            Self::BlockingLeadership(leadership) => leadership.step(longest),
-        }
-    }
-
     fn finish(self, world: &World) {
         match self {
             Self::Lock(guard) => world.within(SECOND, guard.finish()),
@@ -215,15 +204,7 @@ impl<'a> Holder<'a> {
         Self { world, client, kind, held, election, work, control: Some(control) }
     }
 
-    /// Takes a step as a holder of this kind would.
-    pub(super) fn step(&self, longest: Duration) -> Result<Step, StepError> {
-        match &self.control {
-            Some(Control::Caller(_, guard)) => guard.step(longest),
-            _ => self.held.step(longest),
-        }
-    }
-
-    /// The same for a long step.
+    /// Takes a long step as a holder of this kind would.
     pub(super) fn long_step(&self, longest: Duration) -> Result<Step, StepError> {
         let held = &self.held;
         if self.kind.is_blocking() {

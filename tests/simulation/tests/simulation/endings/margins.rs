@@ -33,7 +33,7 @@ fn work_is_cancelled_at_the_margin() {
         check_rival(Options { stop_margin, ..PLAIN }, |world, holder| {
             let margin = stop_margin.unwrap_or(MARGIN);
             let valid_until = fail_until_left(world, holder, margin + MS);
-            holder.step(MS).unwrap().done();
+            holder.held.step(MS).unwrap().done();
 
             holder.stop_at(valid_until.saturating_sub(margin));
             assert!(was_forced_to_end(&holder.held));
@@ -68,7 +68,7 @@ fn clean_up_gets_three_quarters_of_the_margin() {
         let valid_until = fail_until_left(world, holder, MARGIN + MS);
         assert_eq!(world.within(SECOND, holder.held.stop_requested()), StopReason::AtRisk);
         assert_eq!(holder.held.remaining(), MARGIN);
-        assert_eq!(holder.step(MS).unwrap_err(), StepError::Expiring);
+        assert_eq!(holder.held.step(MS).unwrap_err(), StepError::Expiring);
         assert_eq!(holder.long_step(TTL).unwrap_err(), StepError::Expiring);
 
         holder.stop_at(valid_until.saturating_sub(MARGIN / 4));
@@ -100,7 +100,7 @@ fn renewal_withdraws_the_request_to_stop() {
         holder.client.meets_for(Op::Extend, &Fault::none());
         world.sim.advance(TTL);
         assert!(!holder.held.is_stop_requested() && !holder.work.is_dropped());
-        holder.step(MS).unwrap().done();
+        holder.held.step(MS).unwrap().done();
 
         holder.finish();
         world.sim.advance(MS);
@@ -113,7 +113,7 @@ fn renewal_withdraws_the_request_to_stop() {
 fn admitted_step_may_finish_within_the_margin() {
     check_rival(PLAIN, |world, holder| {
         let valid_until = fail_until_left(world, holder, 3 * SECOND);
-        let step = holder.step(2 * SECOND).unwrap();
+        let step = holder.held.step(2 * SECOND).unwrap();
         world.sim.advance(2 * SECOND - MS);
 
         // The work may return the step's result until the stated end.
@@ -127,7 +127,7 @@ fn admitted_step_may_finish_within_the_margin() {
 fn overdue_step_is_cancelled_at_its_stated_end() {
     check_rival(PLAIN, |world, holder| {
         let valid_until = fail_until_left(world, holder, 3 * SECOND);
-        let step = holder.step(2 * SECOND).unwrap();
+        let step = holder.held.step(2 * SECOND).unwrap();
 
         holder.stop_at(world.sim.now() + 2 * SECOND);
         step.done();
@@ -139,7 +139,7 @@ fn overdue_step_is_cancelled_at_its_stated_end() {
 fn grace_begins_after_the_last_step() {
     for is_shutdown in [false, true] {
         check_rival_of(Kind::is_leader, PLAIN, 50 * MS, |world, holder| {
-            let step = holder.step(4 * SECOND).unwrap();
+            let step = holder.held.step(4 * SECOND).unwrap();
             if is_shutdown {
                 let locks = holder.client.locks.clone();
                 drop(holder.client.env.run(async move { locks.shutdown(TTL).await }));

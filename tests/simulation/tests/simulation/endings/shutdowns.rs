@@ -60,7 +60,7 @@ fn late_step_starts_only_if_its_time_fits() {
 
         holder.long_step(TIMEOUT / 2 - MS).unwrap().done();
         assert_eq!(holder.long_step(TIMEOUT / 2).unwrap_err(), StepError::StopRequested);
-        assert_eq!(holder.step(TIMEOUT / 2).unwrap_err(), StepError::StopRequested);
+        assert_eq!(holder.held.step(TIMEOUT / 2).unwrap_err(), StepError::StopRequested);
         finish(world, holder, shutdown, 1)
     });
 }
@@ -83,7 +83,7 @@ fn leader_is_told_at_once() {
         let shutdown = begin_shutdown(world, holder);
 
         assert_eq!(holder.held.stop_requested().now_or_never(), Some(StopReason::ShutDown));
-        assert_eq!(holder.step(MS).unwrap_err(), StepError::StopRequested);
+        assert_eq!(holder.held.step(MS).unwrap_err(), StepError::StopRequested);
         finish(world, holder, shutdown, 0)
     });
 }
@@ -93,7 +93,7 @@ fn running_step_may_take_further_locks_until_its_stated_end() {
     check_rival(
         |kind| !kind.is_leader() || !kind.can_cancel(),
         |world, holder| {
-            let step = holder.step(3 * SECOND).unwrap();
+            let step = holder.held.step(3 * SECOND).unwrap();
             let shutdown = begin_shutdown(world, holder);
             let inner = holder.client.locks.lock("inner");
 

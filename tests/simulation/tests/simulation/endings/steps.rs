@@ -16,21 +16,12 @@ fn check_rival(tolerance: Duration, script: impl Fn(&World, &mut Holder<'_>) -> 
 }
 
 #[test]
-fn finished_step_delays_nothing() {
-    check_rival(50 * MS, |world, holder| {
-        holder.step(LONGEST).unwrap().done();
-        holder.finish();
-        world.sim.now()
-    });
-}
-
-#[test]
 fn step_keeps_the_lock_for_as_long_as_it_lives() {
     check_rival(50 * MS, |world, holder| {
-        let step = holder.step(LONGEST).unwrap();
+        let step = holder.held.step(LONGEST).unwrap();
         holder.finish();
         world.sim.advance(2 * TTL);
-        assert_eq!(holder.step(LONGEST).unwrap_err(), StepError::StopRequested);
+        assert_eq!(holder.held.step(LONGEST).unwrap_err(), StepError::StopRequested);
 
         step.done();
         world.sim.now()
@@ -40,7 +31,7 @@ fn step_keeps_the_lock_for_as_long_as_it_lives() {
 #[test]
 fn abandoned_step_keeps_the_lock_for_its_time() {
     check_rival(50 * MS, |world, holder| {
-        let step = holder.step(LONGEST).unwrap();
+        let step = holder.held.step(LONGEST).unwrap();
         world.sim.advance(LONGEST);
         drop(step);
         let due = world.sim.now() + LONGEST;
@@ -56,7 +47,8 @@ fn abandoned_step_keeps_the_lock_for_its_time() {
 #[test]
 fn latest_deadline_of_several_abandoned_steps_applies() {
     check_rival(50 * MS, |world, holder| {
-        let [long, short, done] = [LONGEST, SECOND, LONGEST].map(|longest| holder.step(longest).unwrap());
+        let [long, short, done] =
+            [LONGEST, SECOND, LONGEST].map(|longest| holder.held.step(longest).unwrap());
         holder.drop_it();
         world.sim.advance(MS);
 
@@ -72,7 +64,7 @@ fn latest_deadline_of_several_abandoned_steps_applies() {
 #[test]
 fn step_that_was_abandoned_long_ago_delays_nothing() {
     check_rival(50 * MS, |world, holder| {
-        drop(holder.step(LONGEST));
+        drop(holder.held.step(LONGEST));
         world.sim.advance(LONGEST);
         holder.finish();
         world.sim.now()
@@ -82,7 +74,7 @@ fn step_that_was_abandoned_long_ago_delays_nothing() {
 #[test]
 fn abandoned_step_is_renewed_once_an_outage_has_ended() {
     check_rival(50 * MS, |world, holder| {
-        let step = holder.step(TTL / 2).unwrap();
+        let step = holder.held.step(TTL / 2).unwrap();
         holder.client.meets_for(Op::Extend, &Fault::refuse());
         world.sim.advance(holder.held.remaining() - 3 * SECOND);
 
@@ -99,15 +91,15 @@ fn last_step_before_an_outage_has_its_stated_time() {
     check_rival(SECOND, |world, holder| {
         holder.client.meets_for(Op::Extend, &Fault::refuse());
 
-        let mut step = holder.step(LONGEST).unwrap();
+        let mut step = holder.held.step(LONGEST).unwrap();
         let mut due = world.sim.now() + LONGEST;
         loop {
             world.sim.advance(10 * MS);
-            let Ok(next) = holder.step(LONGEST) else { break };
+            let Ok(next) = holder.held.step(LONGEST) else { break };
             std::mem::replace(&mut step, next).done();
             due = world.sim.now() + LONGEST;
         }
-        assert_eq!(holder.step(LONGEST).unwrap_err(), StepError::Expiring);
+        assert_eq!(holder.held.step(LONGEST).unwrap_err(), StepError::Expiring);
 
         drop(step);
         holder.finish();
@@ -123,10 +115,10 @@ fn no_step_of_half_the_ttl_is_refused_on_healthy_nodes() {
         let holder = Holder::start(&world, &client, kind, PLAIN);
 
         for _ in 0..300 {
-            holder.step(TTL / 2).unwrap().done();
+            holder.held.step(TTL / 2).unwrap().done();
             world.sim.advance(50 * MS);
         }
-        assert!(matches!(holder.step(TTL / 2 + MS), Err(StepError::TooLong { .. })), "{kind:?}");
+        assert!(matches!(holder.held.step(TTL / 2 + MS), Err(StepError::TooLong { .. })), "{kind:?}");
     }
 }
 

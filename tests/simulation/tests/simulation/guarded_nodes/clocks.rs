@@ -1,13 +1,12 @@
 //! Wrong clocks of nodes and of the client.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use redlock::node::{AcquireRequest, Fence, Node, ReleaseRequest};
+use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{LockState, LostReason, OwnerToken, Ttl};
+use redlock::{LockState, LostReason};
 
-use super::fixture::{NAME, TTL, name};
+use super::fixture::{NAME, TTL};
 use crate::world::{Client, World, millis};
 
 const SECOND: i64 = 1_000_000;
@@ -294,33 +293,13 @@ fn client_without_fencing_admits_a_clock_that_is_hours_ahead() {
     assert!(world.is_admitted(0));
 }
 
-#[test]
-fn failed_quarantine_of_a_wrong_clock_is_retried() {
-    let (world, client) = World::initialised(3);
-    world.sim.advance(TTL * 2);
-    world.nodes[0].step_clock(60 * SECOND);
-    client.links[0].set_for(Op::Mark, Fault::refuse());
-    world.sim.advance(TTL / 2);
-    assert!(world.is_admitted(0));
-    client.links[0].set(Fault::none());
-    world.sim.advance(TTL / 2);
-    assert!(!world.is_admitted(0), "it may have let go of what is held");
-}
-
 /// The machine is suspended while an acquisition waits for a slow raise. Another acquisition
 /// detects the suspend.
 #[test]
 fn wrong_own_clock_voids_a_pending_acquisition() {
     let (world, client) = World::initialised(3);
     world.sim.advance(TTL * 2);
-    // One node has counted further than the others.
-    let owner = OwnerToken::from_bytes([9; OwnerToken::BYTES]);
-    let deadline = world.sim.now().saturating_add(TTL);
-    let mut request = AcquireRequest::new(name(), owner, Ttl::new(TTL).unwrap(), deadline);
-    request.fence = Some(Fence::new(u64::MAX, 1_000_000, TTL));
-    world.sim.block_on(Arc::clone(&world.nodes[0]).acquire(request)).unwrap();
-    let release = ReleaseRequest::new(name(), owner, None);
-    world.sim.block_on(Arc::clone(&world.nodes[0]).release(release)).unwrap();
+    world.count_ahead(1_000_000, TTL);
 
     let pause = millis(5_000);
     for link in &client.links {

@@ -30,21 +30,14 @@ fn on_two_nodes(client: &Client) {
     client.links[2].set_for(Op::Acquire, Fault::refuse());
 }
 
-fn is_lost(result: &Result<(), RunError>) -> bool {
-    matches!(result, Err(RunError::Lost(LostReason::Missing)))
-}
-
 #[test]
-fn run_reports_keys_that_were_deleted() {
-    let results =
-        results(|_| (), |world, _, held| world.nodes.iter().for_each(|node| node.evict(held.name())));
-    assert!(results.iter().all(is_lost), "{results:?}");
-}
+fn run_reports_deleted_keys_that_its_quorum_needed() {
+    let all = results(|_| (), |world, _, held| world.nodes.iter().for_each(|node| node.evict(held.name())));
+    let one = results(on_two_nodes, |world, _, held| world.nodes[1].evict(held.name()));
 
-#[test]
-fn run_reports_one_deleted_key_of_a_bare_quorum() {
-    let results = results(on_two_nodes, |world, _, held| world.nodes[1].evict(held.name()));
-    assert!(results.iter().all(is_lost), "{results:?}");
+    for result in all.into_iter().chain(one) {
+        assert!(matches!(result, Err(RunError::Lost(LostReason::Missing))), "{result:?}");
+    }
 }
 
 #[test]

@@ -1,21 +1,20 @@
 //! The errors when a limit is reached.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::thread;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use redlock::node::{AcquireRequest, Effect, Fence, Node, NodeErrorKind, ReleaseRequest};
+use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{AcquireError, Instant, Lock, LockName, LockState, Locks, NodeVote, OwnerToken, Ttl};
+use redlock::{AcquireError, Instant, Lock, LockName, LockState, Locks, NodeVote};
 
 use crate::world::{MS, SECOND, World};
 
 #[test]
 fn held_lock_is_busy_at_any_wait_limit() {
     let world = World::new(3);
-    let (holder, waiter) = (world.client(), world.client());
-    waiter.meets(&Fault::delay(5 * MS, 5 * MS));
+    let (holder, waiter) = (world.client(), world.distant_client(5));
     let guard = world.acquire(&holder, "a", 30 * SECOND);
 
     for limit in (1..100).map(|limit| limit * MS) {
@@ -117,25 +116,11 @@ fn error_lists_the_reply_of_each_node() {
     }
 }
 
-/// Three nodes on which an acquire of `a` needs a raise.
-fn with_one_counter_ahead() -> World {
-    let world = World::new(3);
-    let (name, owner) = (LockName::new("a").unwrap(), OwnerToken::from_bytes([1; OwnerToken::BYTES]));
-    // The first node has counted further than the others.
-    let node = || Arc::clone(&world.nodes[0]);
-    let mut request = AcquireRequest::new(name.clone(), owner, Ttl::new(SECOND).unwrap(), world.sim.now());
-    request.fence = Some(Fence::new(u64::MAX, 1, SECOND));
-    world.sim.block_on(node().acquire(request)).unwrap();
-    world.sim.block_on(node().release(ReleaseRequest::new(name, owner, None))).unwrap();
-
-    world
-}
-
 #[test]
 fn a_wait_limit_that_ends_a_raise_is_no_outage() {
-    let world = with_one_counter_ahead();
-    let client = world.client_with(|builder| builder.node_timeout(50 * MS));
-    client.meets(&Fault::delay(15 * MS, 15 * MS));
+    let world = World::new(3);
+    world.count_ahead(1, SECOND);
+    let client = world.distant_client_with(15, |builder| builder.node_timeout(50 * MS));
     client.links[0].set(Fault::none());
     let error = world.within(SECOND, client.locks.lock("a").wait_at_most(50 * MS).acquire()).unwrap_err();
     assert!(error.is_unavailable() && error.readiness().is_none(), "{error}");
@@ -148,7 +133,8 @@ fn a_key_that_is_lost_before_the_raise_shows_no_holder() {
         |lock| lock.wait_at_most(200 * MS).acquire().map(Result::unwrap_err).boxed(),
     ];
     for call in calls {
-        let world = with_one_counter_ahead();
+        let world = World::new(3);
+        world.count_ahead(1, SECOND);
         let client = world.client();
         client.meets_for(Op::Raise, &Fault::delay(20 * MS, MS));
 
@@ -167,7 +153,8 @@ fn a_key_that_is_lost_before_the_raise_shows_no_holder() {
 
 #[test]
 fn unsettled_token_names_the_nodes_that_lack_it() {
-    let world = with_one_counter_ahead();
+    let world = World::new(3);
+    world.count_ahead(1, SECOND);
     let client = world.client();
     client.meets_for(Op::Raise, &Fault::fail(NodeErrorKind::Denied, Effect::None));
     let error = world.within(SECOND, client.locks.lock("a").retries(0).acquire()).unwrap_err();

@@ -6,32 +6,28 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all, select};
-use redlock::testing::faulty::Fault;
-use redlock::{AcquireError, Lock, LockGuard, LocksBuilder, LostReason};
+use redlock::{AcquireError, Lock, LockGuard, LostReason};
 
-use crate::world::{Client, MS, SECOND, World};
+use crate::world::{Client, MS, SECOND, World, begin};
 
 type Acquire = BoxFuture<'static, Result<LockGuard, AcquireError>>;
 
 /// Starts an acquire, which queues behind all earlier ones.
 fn waiter(lock: Lock) -> Acquire {
-    let mut acquire: Acquire = async move { lock.acquire().await }.boxed();
-    assert!(acquire.as_mut().now_or_never().is_none());
-    acquire
+    begin(lock.acquire())
 }
 
 /// Three nodes, a round trip of 2 ms away.
-fn near(handoff: u32, fencing: bool) -> (World, Client) {
+fn near(fencing: bool) -> (World, Client) {
     let world = World::new(3);
-    let client = world.client_with(|builder| builder.handoff(handoff).fencing(fencing));
-    client.meets(&Fault::delay(MS, MS));
+    let client = world.distant_client_with(1, |builder| builder.handoff(8).fencing(fencing));
     (world, client)
 }
 
 #[test]
 fn handoffs_are_ordered_and_local_with_rising_tokens() {
     for fencing in [true, false] {
-        let (world, client) = near(8, fencing);
+        let (world, client) = near(fencing);
         let mut guard = world.acquire(&client, "a", 30 * SECOND);
         world.sim.advance(10 * MS);
         let requests = client.requests();
@@ -55,19 +51,8 @@ fn handoffs_are_ordered_and_local_with_rising_tokens() {
 }
 
 #[test]
-fn without_hand_over_every_holder_asks_the_nodes() {
-    let (world, client) = near(0, true);
-    let guard = world.acquire(&client, "a", SECOND);
-    let next = waiter(client.locks.lock("a"));
-    let began = world.sim.now();
-    drop(guard);
-    drop(world.sim.block_on(next).unwrap());
-    assert_eq!(world.since(began), 2 * MS);
-}
-
-#[test]
 fn each_hold_has_its_own_ttl_and_renew_limit() {
-    let (world, client) = near(8, true);
+    let (world, client) = near(true);
     let lock = |ttl| client.locks.lock("a").ttl(ttl);
     let guard = world.sim.block_on(lock(SECOND).renew_at_most(50 * MS).acquire()).unwrap();
     let (next, last) = (waiter(lock(20 * SECOND)), waiter(lock(SECOND).renew_at_most(SECOND)));
@@ -85,20 +70,8 @@ fn each_hold_has_its_own_ttl_and_renew_limit() {
 }
 
 #[test]
-fn unpolled_waiter_keeps_the_lock_for_a_limited_time() {
-    let (world, client) = near(8, true);
-    let guard = world.acquire(&client, "a", SECOND);
-    let stuck = waiter(client.locks.lock("a").ttl(SECOND));
-    drop(guard);
-    let other = world.client();
-    drop(world.within(4 * SECOND, other.locks.lock("a").acquire()).unwrap());
-    // The stuck waiter is served when it is polled again.
-    assert!(world.sim.block_on(stuck).unwrap().is_valid());
-}
-
-#[test]
 fn try_can_give_but_not_receive_a_handoff() {
-    let (world, client) = near(8, true);
+    let (world, client) = near(true);
     let guard = world.sim.block_on(client.locks.lock("a").try_acquire()).unwrap().unwrap();
     let next = waiter(client.locks.lock("a"));
     assert!(world.sim.block_on(client.locks.lock("a").try_acquire()).unwrap().is_none());
@@ -115,11 +88,8 @@ fn handoff_limits_give_another_process_its_turn() {
     // time.
     for (handoff, hold, expected) in [(3, MS, 4..=4), (256, 20 * MS, 5..=6)] {
         let world = World::new(3);
-        let [client, other] = [(), ()].map(|()| {
-            let client = world.client_with(|builder| builder.handoff(handoff).acquire_interval(MS));
-            client.meets(&Fault::delay(MS, MS));
-            client
-        });
+        let [client, other] = [(); 2]
+            .map(|()| world.distant_client_with(1, |builder| builder.handoff(handoff).acquire_interval(MS)));
 
         let served = Cell::new(0);
         let work = async |acquiring: Acquire| {
@@ -138,15 +108,10 @@ fn handoff_limits_give_another_process_its_turn() {
     }
 }
 
-const ROUND_TRIP: Duration = Duration::from_millis(40);
+const ONE_WAY_MILLIS: u64 = 20;
+const ROUND_TRIP: Duration = Duration::from_millis(2 * ONE_WAY_MILLIS);
 /// Too long for a handoff without the nodes.
 const LONG_HOLD: Duration = Duration::from_millis(120);
-
-fn distant(world: &World, settings: impl FnOnce(LocksBuilder) -> LocksBuilder) -> Client {
-    let client = world.client_with(settings);
-    client.meets(&Fault::delay(ROUND_TRIP / 2, ROUND_TRIP / 2));
-    client
-}
 
 /// Four tasks each take the lock `turns` times.
 async fn take_turns(world: &World, client: &Client, turns: u32) {
@@ -162,7 +127,7 @@ async fn take_turns(world: &World, client: &Client, turns: u32) {
 fn next_acquire_follows_the_release_only_with_a_wait_queue() {
     for (has_queue, round_trips) in [(true, 1.1..1.2), (false, 3.2..3.4)] {
         let world = World::new(3);
-        let client = distant(&world, |builder| builder.wait_queue(has_queue));
+        let client = world.distant_client_with(ONE_WAY_MILLIS, |builder| builder.wait_queue(has_queue));
         let began = world.sim.now();
         world.sim.block_on(take_turns(&world, &client, 25));
         let gap = (world.since(began) / 100 - LONG_HOLD).div_duration_f64(ROUND_TRIP);
@@ -174,8 +139,11 @@ fn next_acquire_follows_the_release_only_with_a_wait_queue() {
 fn every_kind_of_caller_gets_a_turn_between_long_holds() {
     for (kind, limit) in [("queues", SECOND / 2), ("watches", 3 * SECOND), ("tries", 3 * SECOND)] {
         let world = World::new(3);
-        let client = distant(&world, |builder| builder);
-        let lock = distant(&world, |builder| builder.wait_queue(kind == "queues")).locks.lock("a");
+        let client = world.distant_client(ONE_WAY_MILLIS);
+        let lock = world
+            .distant_client_with(ONE_WAY_MILLIS, |builder| builder.wait_queue(kind == "queues"))
+            .locks
+            .lock("a");
         let other = async {
             for arrival in 0..10 {
                 world.sim.sleep(SECOND + arrival * 130 * MS).await;

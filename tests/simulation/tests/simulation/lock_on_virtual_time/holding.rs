@@ -7,7 +7,7 @@ use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError};
 
-use crate::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World, begin};
 
 /// An expiry may be reported this long before the validity ends, so that the report is never late.
 const MOST_AHEAD: Duration = Duration::from_millis(5);
@@ -172,8 +172,7 @@ fn extension_succeeds_while_its_caller_is_not_polled() {
     let world = World::new(3);
     let client = world.client();
     let guard = world.acquire(&client, "a", SECOND);
-    let mut extension = Box::pin(guard.extend());
-    assert!(futures::FutureExt::now_or_never(extension.as_mut()).is_none());
+    let extension = begin(guard.extend());
     world.sim.advance(2 * SECOND);
     assert_eq!(world.within(SECOND, extension).unwrap(), guard.valid_until());
 }

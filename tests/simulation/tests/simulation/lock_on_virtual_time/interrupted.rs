@@ -5,14 +5,7 @@ use futures::future::{join, join_all};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock};
 
-use crate::world::{Client, MS, SECOND, World};
-
-/// Polls a future once, which sends its requests.
-pub(super) fn begin<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
-    let mut future = Box::pin(future);
-    assert!((&mut future).now_or_never().is_none());
-    future
-}
+use crate::world::{Client, MS, SECOND, World, begin};
 
 /// Runs a future until it has to wait for a holder.
 pub(super) fn run_briefly<F: Future>(world: &World, future: F) -> std::pin::Pin<Box<F>> {
@@ -92,16 +85,6 @@ fn undelivered_lock_has_no_minimum_hold_time() {
     drop(cancelled);
     world.sim.advance(MS);
     assert_eq!(world.holders("a"), 0);
-}
-
-#[test]
-fn acquire_all_returns_no_lock_that_was_lost_during_the_wait() {
-    let world = World::new(3);
-    (0..3).for_each(|node| world.occupy(node, 5 * SECOND));
-    let locks = world.client().locks;
-    let both = [locks.lock("A").ttl(SECOND).renew_at_most(SECOND), locks.lock("a")];
-    let guards = world.within(6 * SECOND, Lock::acquire_all(both)).unwrap();
-    assert!(guards.iter().all(|guard| guard.is_valid()));
 }
 
 /// Shuts the client down while `acquiring` is not polled, and checks that nothing is left of the

@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 use redlock::testing::faulty::Fault;
 use redlock::{AcquireError, Lock, LockGuard, Locks, Permit};
 
-use super::interrupted::{begin, run_briefly};
-use crate::world::{Client, MS, SECOND, World};
+use super::interrupted::run_briefly;
+use crate::world::{Client, MS, SECOND, World, begin};
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -93,12 +93,13 @@ fn unclaimed_handoff_blocks_others_for_up_to_two_ttls() {
     let world = World::new(3);
     let locks = world.client().locks;
     let holder = world.sim.block_on(lock(&locks));
-    let _unpolled = begin(lock(&locks));
+    let unpolled = begin(lock(&locks));
 
     drop(holder);
     let waited = wait_of_rival(&world);
 
     assert!((TTL..=2 * TTL).contains(&waited), "{waited:?}");
+    assert!(world.sim.block_on(unpolled).is_valid(), "the waiter is served when it is polled again");
 }
 
 #[test]
@@ -195,8 +196,7 @@ fn error_of_late_poll(
 fn late_waiter_does_not_blame_a_holder_that_has_gone() {
     for is_local in [false, true] {
         let world = World::new(3);
-        let client = world.client_with(|builder| builder.handoff(0));
-        client.meets(&Fault::delay(5 * MS, 5 * MS));
+        let client = world.distant_client_with(5, |builder| builder.handoff(0));
         let holder =
             world.sim.block_on(lock(&if is_local { client.locks.clone() } else { world.client().locks }));
         let waiter = limited_waiter(&world, &client);

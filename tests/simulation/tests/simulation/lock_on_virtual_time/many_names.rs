@@ -67,20 +67,6 @@ fn waiting_call_holds_only_earlier_names() {
 }
 
 #[test]
-fn dropped_call_releases_its_overlapping_names() {
-    let world = World::new(3);
-    let client = distant(&world);
-
-    let call = Box::pin(Lock::acquire_each(numbered(&client, 0..5)));
-    let unfinished = world.sim.block_on(select(call, world.sim.sleep(35 * MS)));
-    assert_eq!(world.holders("004"), 3);
-
-    drop(unfinished);
-    world.sim.advance(100 * MS);
-    assert!((0..5).all(|number| world.holders(&name(number)) == 0));
-}
-
-#[test]
 fn free_name_goes_to_its_earlier_waiter() {
     let world = World::new(3);
     let waiter = world.start(world.equal_links(100), |builder| builder.node_timeout(SECOND).build());

@@ -70,52 +70,50 @@ fn priority_enters_a_full_queue() {
     assert_eq!((&order[..3], order.len()), (&[last, 0, 1][..], last + 1));
 }
 
+/// Lets one candidate with a priority and two without one stand again and again. Each records its
+/// index at the start of a term. The first must lead between the terms of the others.
+fn assert_keeps_priority(stand: impl AsyncFn(&World, &Election, u32, &RefCell<Vec<u32>>)) {
+    let (world, order) = (World::new(3), RefCell::new(Vec::new()));
+    let candidates = [9, 0, 0].map(|priority| candidate(&world.client(), priority));
+    let arrive = async |(index, election): (u32, &Election)| {
+        world.sim.sleep(index * 10 * MS).await;
+        stand(&world, election, index, &order).await;
+    };
+    world.within(HOUR, join_all((0..).zip(&candidates).map(arrive)));
+    assert_eq!(order.borrow()[..4], [0, 1, 0, 2]);
+}
+
 #[test]
 fn resigned_leader_lets_the_next_one_lead_and_keeps_its_priority() {
-    let world = &World::new(3);
-    let order = &RefCell::new(Vec::new());
-    let candidates = [9, 0, 0].map(|priority| candidate(&world.client(), priority));
-    let stand = async |(index, election): (u32, &Election)| {
-        world.sim.sleep(index * 10 * MS).await;
+    assert_keeps_priority(async |world, election, index, order| {
         let work = |_| async move {
             order.borrow_mut().push(index);
             world.sim.sleep(SECOND).await;
             if order.borrow().len() < 4 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        election.run(work).await.unwrap()
-    };
-    world.within(HOUR, join_all((0..).zip(&candidates).map(stand)));
-    assert_eq!(order.borrow()[..4], [0, 1, 0, 2]);
+        election.run(work).await.unwrap();
+    });
 }
 
 #[test]
-fn leader_that_steps_down_on_request_keeps_its_priority() {
-    assert_keeps_priority(async |election, _| election.set_eligible(false));
-}
-
-#[test]
-fn explicit_resignation_keeps_the_priority() {
-    assert_keeps_priority(async |_, leadership| leadership.resign().await.unwrap());
-}
-
-fn assert_keeps_priority(end: impl AsyncFn(&Election, &mut redlock::Leadership)) {
-    let world = &World::new(3);
-    let order = &RefCell::new(Vec::new());
-    let candidates = [9, 0, 0].map(|priority| candidate(&world.client(), priority));
-    let stand = async |(index, election): (u32, &Election)| {
-        world.sim.sleep(index * 10 * MS).await;
-        while order.borrow().len() < 4 {
-            let mut leadership = election.campaign().await.unwrap();
-            order.borrow_mut().push(index);
-            world.sim.sleep(SECOND).await;
-            end(election, &mut leadership).await;
-            drop(leadership);
-            world.sim.sleep(100 * MS).await;
-            election.set_eligible(true);
-        }
-    };
-    world.within(HOUR, join_all((0..).zip(&candidates).map(stand)));
-    assert_eq!(order.borrow()[..4], [0, 1, 0, 2]);
+fn leader_that_resigns_or_steps_down_keeps_its_priority() {
+    for resigns in [true, false] {
+        assert_keeps_priority(async |world, election, index, order| {
+            while order.borrow().len() < 4 {
+                let mut leadership = election.campaign().await.unwrap();
+                order.borrow_mut().push(index);
+                world.sim.sleep(SECOND).await;
+                if resigns {
+                    leadership.resign().await.unwrap()
+                } else {
+                    election.set_eligible(false)
+                }
+                drop(leadership);
+                world.sim.sleep(100 * MS).await;
+                election.set_eligible(true);
+            }
+        });
+    }
 }
 
 #[test]

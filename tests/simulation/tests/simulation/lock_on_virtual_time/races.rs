@@ -87,8 +87,7 @@ fn a_holder_whose_node_is_down_is_busy_within_a_second() {
 fn grants_beside(fault: &Fault, has_queue: bool) -> u32 {
     let world = World::new(3);
     let client = |index: usize| {
-        let client = world.client_with(|builder| builder.wait_queue(has_queue));
-        client.meets(&Fault::delay(10 * MS, 10 * MS));
+        let client = world.distant_client_with(10, |builder| builder.wait_queue(has_queue));
         client.links[index % 2].set(Fault::delay(MS, MS));
         client.links[2].set(fault.clone());
         client

@@ -1,5 +1,6 @@
 //! Long keys whose release a node has missed.
 
+use futures::future::try_join;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{Lock, LockGuard};
 
@@ -61,14 +62,19 @@ fn key_of_a_takeover_delay_stays_until_its_round_must_have_ended() {
 }
 
 #[test]
-fn waiter_gets_a_lock_that_two_stray_keys_block() {
+fn waiter_gets_a_lock_or_permit_that_two_stray_keys_block() {
     let world = World::new(3);
-    leave_delay(&world, 0);
-    leave_delay(&world, 1);
+    for node in [0, 1] {
+        leave_delay(&world, node);
+        let client = world.client();
+        let permit = world.within(SECOND, client.locks.semaphore("s", 1).takeover_delay(HOUR).acquire());
+        miss_release(&world, &client, permit.unwrap().into_guard(), node);
+    }
     assert_eq!(world.holders("a"), 2);
 
-    let waiter = world.client();
-    drop(world.within(15 * SECOND, waiter.locks.lock("a").wait_at_most(HOUR).acquire()).unwrap());
+    let lock = world.client().locks.lock("a").wait_at_most(HOUR);
+    let semaphore = world.client().locks.semaphore("s", 1).wait_at_most(HOUR);
+    drop(world.within(15 * SECOND, try_join(lock.acquire(), semaphore.acquire())).unwrap());
 }
 
 #[test]
@@ -104,22 +110,6 @@ fn writer_removes_the_entry_of_a_reader() {
 
     assert!(run_job(&world));
     assert_eq!(world.holders("a"), 0);
-}
-
-#[test]
-fn use_of_a_semaphore_removes_the_keys_of_its_permits() {
-    let world = World::new(3);
-    for node in [0, 1] {
-        let client = world.client();
-        let guard = world
-            .within(SECOND, client.locks.semaphore("s", 1).takeover_delay(HOUR).acquire())
-            .unwrap()
-            .into_guard();
-        miss_release(&world, &client, guard, node);
-    }
-
-    let waiter = world.client();
-    drop(world.within(15 * SECOND, waiter.locks.semaphore("s", 1).wait_at_most(HOUR).acquire()).unwrap());
 }
 
 #[test]

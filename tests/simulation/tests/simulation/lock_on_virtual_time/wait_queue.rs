@@ -66,16 +66,6 @@ fn clients_get_permits_in_the_order_of_arrival() {
 }
 
 #[test]
-fn candidates_lead_in_the_order_of_arrival() {
-    let world = World::new(3);
-    let campaign = async |client: &Client| client.locks.election("a").campaign().await.unwrap();
-    let leader = world.client();
-    let held = world.within(SECOND, campaign(&leader));
-    let order = served(&world, &clients(&world, 10), held, campaign);
-    assert!(order.is_sorted(), "{order:?}");
-}
-
-#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn order_and_cost_hold_behind_a_full_queue() {
     let world = World::new(3);

@@ -9,7 +9,7 @@ use redlock::config::Config;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGuard};
 
-use crate::world::{Client, HOUR, MS, SECOND, World};
+use crate::world::{Client, HOUR, MS, SECOND, World, begin};
 
 #[test]
 fn n_retries_are_n_plus_one_attempts() {
@@ -58,8 +58,7 @@ fn release_and_expiry_wake_a_slowly_polling_waiter() {
     let (holder, waiting) = (world.client(), world.client_with(|it| it.acquire_interval(HOUR)));
     let held = world.acquire(&holder, "a", 30 * SECOND);
     let lock = waiting.locks.lock("a");
-    let mut waiter = Box::pin(lock.acquire());
-    assert!((&mut waiter).now_or_never().is_none());
+    let waiter = begin(lock.acquire());
     world.sim.advance(100 * MS);
     drop(held);
     let guard = world.within(MS, waiter).unwrap();
@@ -90,8 +89,7 @@ fn a_waiter_goes_on_although_every_notification_is_lost() {
         (world.client(), world.client_with(|it| it.acquire_interval(HOUR).wait_queue(false)));
     waiting.meets_for(Op::Notify, &Fault::drop_request());
     let held = world.acquire(&holder, "a", 30 * SECOND);
-    let mut waiter = Box::pin(waiting.locks.lock("a").acquire());
-    assert!((&mut waiter).now_or_never().is_none());
+    let mut waiter = begin(waiting.locks.lock("a").acquire());
     world.sim.advance(SECOND);
     drop(held);
     world.sim.advance(SECOND);
@@ -141,8 +139,7 @@ fn cancelled_waiter_passes_its_wake_up_on() {
     for gives_up_first in [true, false] {
         let held = world.acquire(&client, "a", 30 * SECOND);
         let lock = client.locks.lock("a");
-        let (mut first, mut second) = (Box::pin(lock.acquire()), Box::pin(lock.acquire()));
-        assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
+        let (first, second) = (begin(lock.acquire()), begin(lock.acquire()));
         world.sim.advance(MS);
 
         if gives_up_first {
@@ -160,17 +157,12 @@ fn cancelled_waiter_passes_its_wake_up_on() {
 
 #[test]
 fn next_local_waiter_tries_right_after_the_release() {
-    let release_that_nobody_waits_for = |guard: LockGuard| {
-        let mut release = Box::pin(guard.release());
-        assert!(release.as_mut().now_or_never().is_none());
-    };
+    let release_that_nobody_waits_for = |guard: LockGuard| drop(begin(guard.release()));
     for let_go in [&drop as &dyn Fn(LockGuard), &release_that_nobody_waits_for] {
-        let world = World::new(1);
-        let client = world.client_with(|builder| builder.acquire_interval(HOUR).handoff(0));
-        client.meets(&Fault::delay(MS, MS));
+        let world = World::new(3);
+        let client = world.distant_client_with(1, |builder| builder.acquire_interval(HOUR).handoff(0));
         let guard = world.acquire(&client, "a", 30 * SECOND);
-        let mut waiter = Box::pin(client.locks.lock("a").acquire());
-        assert!((&mut waiter).now_or_never().is_none());
+        let waiter = begin(client.locks.lock("a").acquire());
         world.sim.advance(Duration::from_millis(100));
         let released = world.sim.now();
         let_go(guard);

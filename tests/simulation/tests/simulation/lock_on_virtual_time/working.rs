@@ -5,7 +5,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use redlock::testing::faulty::Fault;
 use redlock::{LockGuard, LockState, LostReason, ReleaseError};
 
-use crate::world::{MS, SECOND, World};
+use crate::world::{MS, SECOND, World, begin};
 
 #[test]
 fn last_token_ends_the_hold_however_the_guard_has_ended() {
@@ -22,8 +22,7 @@ fn last_token_ends_the_hold_however_the_guard_has_ended() {
             let guard = world.within(SECOND, here.acquire()).unwrap();
             let held = guard.held();
             let first = held.working().unwrap();
-            let mut waiter = Box::pin(next.acquire());
-            assert!((&mut waiter).now_or_never().is_none());
+            let mut waiter = begin(next.acquire());
 
             end(&world, guard);
             let second = held.working().unwrap();
