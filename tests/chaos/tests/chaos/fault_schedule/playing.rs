@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use redlock_chaos::fault::{
-    ClientControl, FaultKind, Figures, Injection, Injector, Plan, Scope, Store, check, play, possible,
-    schedule,
+    ClientControl, FaultKind, Figures, Injection, Injector, Plan, check, play, possible, schedule,
 };
 use redlock_chaos::fleet::{Action, CLOCK_STEPS, Fleet, FleetError};
 use redlock_chaos::history::{RunEvent, Target};
@@ -167,18 +166,8 @@ fn played(mock: &Mock, injections: &[Injection]) -> (Result<(), String>, Vec<Run
 }
 
 fn plan(seed: u64) -> Plan {
-    Plan {
-        seed,
-        kinds: FaultKind::ALL.to_vec(),
-        nodes: NODES,
-        store: Store::REDIS,
-        clients: CLIENTS,
-        length: Duration::from_secs(60),
-        ttl: Duration::from_millis(500),
-        max_ttl: Duration::from_millis(500),
-        scope: Scope::Mixed,
-        interval: Duration::from_millis(250),
-    }
+    let ttl = Duration::from_millis(500);
+    Plan { nodes: NODES, clients: CLIENTS, ttl, max_ttl: ttl, interval: ttl / 2, ..super::plan(seed) }
 }
 
 fn brief() -> Plan {

@@ -10,6 +10,8 @@ use redlock_chaos::fleet::Servers;
 use redlock_chaos::history::Target;
 use redlock_testkit::network::Protocol;
 
+use super::plan;
+
 /// The length of a quarantine, including its margins.
 fn quarantine(plan: &Plan) -> Duration {
     plan.max_ttl + margin(plan)
@@ -147,6 +149,7 @@ proptest! {
     #[test]
     fn schedules_stay_within_the_guarantees(plan in plans()) {
         let injections = schedule(&plan);
+        prop_assert_eq!(&injections, &schedule(&plan), "the same seed makes the same schedule");
         let of = |kinds: &[FaultKind]| injections.iter().filter(|injection| is_about(injection, kinds)).collect::<Vec<_>>();
 
         // The kinds, times and targets are within the plan.
@@ -208,11 +211,6 @@ proptest! {
     }
 
     #[test]
-    fn the_same_seed_makes_the_same_schedule(plan in plans()) {
-        prop_assert_eq!(schedule(&plan), schedule(&plan));
-    }
-
-    #[test]
     #[ignore = "second tier: needs much CPU time"]
     fn every_kind_is_injected_if_it_fits(mut plan in plans()) {
         let rounds = if plan.nodes < 3 { 150 } else { 40 };
@@ -229,21 +227,6 @@ proptest! {
         left_out.retain(|kind| plan.nodes >= least || *kind != FaultKind::Outage);
         left_out.retain(|kind| plan.store.protocol == Protocol::Resp || !kind.waits_for_step());
         prop_assert_eq!(left_out, []);
-    }
-}
-
-fn plan(seed: u64) -> Plan {
-    Plan {
-        seed,
-        kinds: FaultKind::ALL.to_vec(),
-        nodes: 5,
-        store: Store::REDIS,
-        clients: 4,
-        length: Duration::from_secs(60),
-        ttl: Duration::from_secs(2),
-        max_ttl: Duration::from_secs(3),
-        scope: Scope::Mixed,
-        interval: Duration::from_secs(1),
     }
 }
 

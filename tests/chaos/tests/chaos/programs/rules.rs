@@ -176,14 +176,16 @@ fn slow_or_mistimed_empty_restart_is_inconclusive() {
 }
 
 #[test]
-fn paused_leader_must_stop_in_time() {
-    let alive_until = |alive| {
-        reported(&[leader(0, 100, alive), leader(1, 400, 9_000)], |forge| pause(forge, 0, &[(200, 500)]))
-    };
-    assert_late_work(&alive_until(2_500));
-    let detail = alive_until(2_600).assert_breaks(Rule::MutualExclusion);
-    assert!(detail.contains("client 0 still held it long after a pause"), "{detail}");
-    assert_eq!(alive_until(2_600).verdict().figures.acquired, 2);
+fn paused_holder_must_stop_in_time() {
+    let paused = |first| reported(&[first, leader(1, 400, 9_000)], |forge| pause(forge, 0, &[(200, 500)]));
+    assert_late_work(&paused(leader(0, 100, 2_500)));
+    assert_late_work(&paused(hold(0, 100, &[], Some(2_500))));
+
+    for forge in [leader(0, 100, 2_600), hold(0, 100, &[], Some(2_600))].map(paused) {
+        let detail = forge.assert_breaks(Rule::MutualExclusion);
+        assert!(detail.contains("client 0 still held it long after a pause"), "{detail}");
+        assert_eq!(forge.verdict().figures.acquired, 2);
+    }
 }
 
 #[test]
@@ -197,16 +199,6 @@ fn a_stall_or_another_pause_renews_the_excuse() {
     reported(&holds, stalled).assert_good();
     reported(&holds, |forge| pause(forge, 0, &[(200, 500), (3_000, 3_100)]))
         .assert_breaks(Rule::MutualExclusion);
-}
-
-#[test]
-fn the_excuse_of_a_hold_without_heartbeats_ends() {
-    let left_at = |leave| {
-        let holds = [hold(0, 100, &[], Some(leave)), leader(1, 400, 9_000)];
-        reported(&holds, |forge| pause(forge, 0, &[(200, 500)]))
-    };
-    assert_late_work(&left_at(2_500));
-    left_at(2_600).assert_breaks(Rule::MutualExclusion);
 }
 
 /// Client 0 reports the loss of its lock at 501, after a pause, and works until this time.
