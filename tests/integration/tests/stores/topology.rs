@@ -31,7 +31,7 @@ use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::node::{Effect, Identity, Node, NodeError, NodeErrorKind};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
-use redlock::{Locks, Protections};
+use redlock::{AcquireError, Locks, Protections};
 use redlock_testkit::asking::{
     Vote, acquisition, extend, from_now, is_granted, look, release, release_behind,
 };
@@ -72,7 +72,11 @@ fn locks(config: RedisConfig) -> Locks {
 }
 
 fn by_sentinels(sentinels: &RedisSentinels) -> RedisConfig {
-    RedisConfig::sentinel(RedisSentinels::MASTER_NAME, sentinels.sentinel_addresses()).unwrap()
+    by_addresses(&sentinels.sentinel_addresses())
+}
+
+fn by_addresses(addresses: &[String]) -> RedisConfig {
+    RedisConfig::sentinel(RedisSentinels::MASTER_NAME, addresses).unwrap()
 }
 
 fn of_cluster(cluster: &RedisCluster) -> RedisConfig {
@@ -101,9 +105,12 @@ fn acquire_eventually(node: &Arc<dyn Node>, lock: &str, number: u8) {
 
 /// Makes a sentinel report this server as the master, whatever its role.
 fn rename(sentinels: &RedisSentinels, index: usize, master: &RedisServer) {
-    let (sentinel, port) = (sentinels.sentinel(index), master.port().to_string());
+    monitor(sentinels.sentinel(index), "127.0.0.1", master.port());
+}
+
+fn monitor(sentinel: &RedisServer, host: &str, port: u16) {
     sentinel.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
-    sentinel.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
+    sentinel.command(&["SENTINEL", "MONITOR", "mymaster", host, &port.to_string(), "2"]).unwrap();
 }
 
 /// Sends a command, whose words are separated by spaces, to every sentinel.
@@ -150,4 +157,65 @@ fn slot_queries(server: &RedisServer) -> u64 {
     let info = info(server, "commandstats");
     let Some((_, rest)) = info.split_once("cmdstat_cluster|slots:calls=") else { return 0 };
     rest.split(',').next().unwrap().parse().unwrap()
+}
+
+/// Sentinels that go on naming the old master after a promotion, because they cannot change a
+/// server's role.
+fn slow_sentinels() -> RedisSentinels {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    tell_sentinels(&group, "SENTINEL SET mymaster rename-command SLAVEOF ECHO");
+    await_replicas(group.server(0), 2);
+    group
+}
+
+/// Lets the first of the slow sentinels promote a replica.
+fn allow_failover(group: &RedisSentinels) {
+    let command = ["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "SLAVEOF"];
+    group.sentinel(0).command(&command).unwrap();
+}
+
+fn await_replicas(master: &RedisServer, count: usize) {
+    eventually("the replicas follow", || {
+        let info = info(master, "replication");
+        info.matches("state=online").count() == count && info.matches("state=").count() == count
+    });
+}
+
+/// Promotes the first replica, and waits until its master has lost it.
+fn promote_replica(group: &RedisSentinels) {
+    group.server(1).promote().unwrap();
+    await_replicas(group.server(0), 1);
+}
+
+fn kill_replicas(group: &RedisSentinels, count: usize) {
+    (1..=count).for_each(|index| group.server(index).kill());
+    await_replicas(group.server(0), 2 - count);
+}
+
+/// Each query has a connection of its own.
+fn queries(sentinel: &RedisServer) -> u64 {
+    let stats = info(sentinel, "stats");
+    let (_, rest) = stats.split_once("total_connections_received:").unwrap();
+    rest.lines().next().unwrap().trim().parse().unwrap()
+}
+
+/// Locks that each need a new proof that their master has no successor.
+fn guarded(config: RedisConfig) -> Locks {
+    block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).renew_at_most(LONG / 2).init()).unwrap()
+}
+
+#[track_caller]
+fn assert_grants_and_renews(locks: &Locks) {
+    let guard = block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap();
+    block_on(guard.extend()).unwrap();
+    block_on(guard.release()).unwrap();
+}
+
+/// Checks that a lock is refused because the master may have a successor. Returns the message.
+#[track_caller]
+fn assert_lacks_proof(locks: &Locks) -> String {
+    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+    assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
+    assert!(error.to_string().contains("may have been replaced"), "{error}");
+    error.to_string()
 }

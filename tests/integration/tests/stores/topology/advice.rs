@@ -1,6 +1,5 @@
 //! Findings and errors fit a master that a replica can replace.
 
-use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 fn doctor(config: &RedisConfig) -> String {
@@ -12,7 +11,7 @@ fn assert_is_unavailable_without_replicas(config: &RedisConfig, master: &RedisSe
 
     let locks = locks(config.clone());
     let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-    assert!(matches!(error, redlock::AcquireError::Unavailable { .. }), "{error}");
+    assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
 
     for text in [format!("{error:#}"), doctor(config)] {
         assert!(text.contains("back, and keep"), "{text}");

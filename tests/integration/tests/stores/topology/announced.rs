@@ -3,7 +3,6 @@
 
 use redlock_testkit::support::balancer;
 
-use super::switchover::slow_sentinels;
 use super::*;
 
 fn node_id(member: &RedisServer) -> String {
@@ -117,10 +116,9 @@ fn master_is_used_before_the_sentinels_have_seen_it() {
 #[test]
 fn master_behind_a_proxy_is_used() {
     let (group, id) = identified_group();
-    let port = balancer(vec![group.server(0).address()]).port().to_string();
+    let port = balancer(vec![group.server(0).address()]).port();
     for sentinel in sentinels(&group) {
-        sentinel.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
-        sentinel.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
+        monitor(sentinel, "127.0.0.1", port);
         eventually("the sentinel knows the id", || reports(sentinel, &id));
     }
 

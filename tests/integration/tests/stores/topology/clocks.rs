@@ -1,8 +1,8 @@
 //! Slots that move between masters whose clocks differ.
 
+use redlock::LockName;
 use redlock::node::{AcquireRequest, LockMode, QueuePlace, ReleaseRequest, Reply, RevokeRequest, Ticket};
 use redlock::testing::servers::ClockStep;
-use redlock::{AcquireError, LockName};
 use redlock_testkit::asking::{RETENTION, counter, extension, fenced, name, owner, ttl};
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::{clock_shim, on_every_redis};

@@ -7,8 +7,6 @@ use futures::future::{join, join_all};
 use redlock::Instant;
 use redlock_testkit::network::{Network, SentinelGroup};
 
-use super::succession::{guarded, kill_replicas, queries};
-use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 fn with_longest_ttl(config: RedisConfig) -> Locks {

@@ -2,7 +2,6 @@
 
 use redlock_testkit::support::balancer;
 
-use super::switchover::slow_sentinels;
 use super::*;
 
 const DIFFERENT: &str = "lead to different Redis masters";
@@ -54,9 +53,7 @@ fn tie_has_no_vote_until_one_master_is_demoted_or_dead() {
 #[test]
 fn two_addresses_of_one_master_are_no_conflict() {
     let group = slow_sentinels();
-    let port = balancer(vec![group.server(0).address()]).port().to_string();
-    group.sentinel(1).command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
-    group.sentinel(1).command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
+    monitor(group.sentinel(1), "127.0.0.1", balancer(vec![group.server(0).address()]).port());
     group.sentinel(2).kill();
 
     assert_master(&group, group.server(0));

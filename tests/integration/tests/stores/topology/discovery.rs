@@ -2,13 +2,7 @@
 
 use redlock_testkit::support::{Certificates, balancer};
 
-use super::succession::{assert_grants_and_renews, guarded, kill_replicas, queries};
-use super::switchover::slow_sentinels;
 use super::*;
-
-fn by_addresses(addresses: &[String]) -> RedisConfig {
-    RedisConfig::sentinel(RedisSentinels::MASTER_NAME, addresses).unwrap()
-}
 
 fn by_first(group: &RedisSentinels) -> RedisConfig {
     by_addresses(&group.sentinel_addresses()[..1])
@@ -22,13 +16,6 @@ fn set_permissions(group: &RedisSentinels, rules: &[&str]) {
 
 fn doctor(config: RedisConfig) -> String {
     diagnose(&patient().redis(config).ttl(LONG).max_ttl(LONG)).to_string()
-}
-
-#[track_caller]
-fn refusal(locks: &Locks) -> String {
-    let error = block_on(locks.lock("job").try_acquire()).unwrap_err().to_string();
-    assert!(error.contains("may have been replaced"), "{error}");
-    error
 }
 
 /// Tells a sentinel of another one, which does not exist.
@@ -51,7 +38,7 @@ fn one_sentinel_is_no_majority_under_any_number_of_addresses() {
     group.sentinel(1).kill();
     group.sentinel(2).kill();
     for locks in &clients {
-        refusal(locks);
+        assert_lacks_proof(locks);
     }
 }
 
@@ -72,26 +59,7 @@ fn unlisted_sentinels_do_not_stand_in_for_the_whole_list() {
     assert_grants_and_renews(&locks);
 
     group.sentinel(0).kill();
-    refusal(&locks);
-}
-
-#[test]
-fn half_of_the_list_starts_a_quarantine_only_if_no_server_is_missing() {
-    const TTL: Duration = Duration::from_secs(4);
-    let group = slow_sentinels();
-    group.sentinel(1).kill();
-    kill_replicas(&group, 1);
-
-    let two = by_addresses(&group.sentinel_addresses()[..2]);
-    let locks = block_on(patient().redis(two).ttl(TTL).max_ttl(TTL).build()).unwrap();
-    eventually("the error names the cause", || {
-        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-        error.to_string().contains("more than half of the sentinels, and of those in addrs")
-    });
-    assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
-
-    group.server(1).restart().unwrap();
-    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+    assert_lacks_proof(&locks);
 }
 
 #[test]
@@ -160,7 +128,7 @@ fn short_list_without_the_permissions_is_refused_until_the_advice_is_followed() 
     kill_replicas(&group, 1);
 
     let locks = block_on(patient().redis(by_first(&group)).ttl(LONG).max_ttl(LONG).build()).unwrap();
-    let error = refusal(&locks);
+    let error = assert_lacks_proof(&locks);
     assert!(doctor(by_first(&group)).contains("only 1 of the 3 sentinels apart"));
 
     let advised: Vec<_> = error.split(' ').filter(|word| word.starts_with('+')).collect();
@@ -185,7 +153,7 @@ fn sentinels_that_are_gone_count_until_a_reset() {
 
     ['c', 'd'].into_iter().for_each(add_gone);
     eventually("the client has heard of seven", || block_on(locks.lock("job").try_acquire()).is_err());
-    assert!(refusal(&locks).contains("SENTINEL RESET"));
+    assert!(assert_lacks_proof(&locks).contains("SENTINEL RESET"));
 
     group.sentinel(0).command(&["SENTINEL", "RESET", "mymaster"]).unwrap();
     assert_grants_and_renews(&locks);
@@ -197,9 +165,7 @@ fn stranger_at_an_announced_address_does_not_count() {
     let locks = guarded(by_first(&group));
     let strangers = slow_sentinels();
     let stranger = strangers.sentinel(0);
-    stranger.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
-    let port = group.server(0).port().to_string();
-    stranger.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
+    monitor(stranger, "127.0.0.1", group.server(0).port());
     stranger.command(&["SENTINEL", "SET", "mymaster", "rename-command", "PUBLISH", "ECHO"]).unwrap();
 
     let address = balancer(vec![stranger.address()]).to_string();
@@ -209,7 +175,7 @@ fn stranger_at_an_announced_address_does_not_count() {
     group.sentinel(2).kill();
 
     let before = queries(stranger);
-    refusal(&locks);
+    assert_lacks_proof(&locks);
     assert!(queries(stranger) > before + 1);
 }
 

@@ -6,7 +6,6 @@ use redlock::preflight::{Finding, Severity};
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::{markdown, on_every_redis};
 
-use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 const LAG: &str = "min-replicas-max-lag";
@@ -68,7 +67,7 @@ fn master_without_replicas_grants_nothing(redis: RedisKind) {
         // This version also stores rejected grants, so a key does not prove that there is a holder.
         let newcomer = super::locks(by_sentinels(&group));
         let error = block_on(newcomer.lock("held").try_acquire()).unwrap_err();
-        assert!(matches!(error, redlock::AcquireError::Unavailable { .. }), "{error}");
+        assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
     }
 
     let replica = redis.options().start().unwrap();

@@ -6,7 +6,6 @@ use redlock::LocksBuilder;
 use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, PeriodScope, wrapper};
 use redlock_testkit::support::SHORT_TTL;
 
-use super::switchover::{await_replicas, promote_replica, slow_sentinels};
 use super::*;
 
 fn shut_down(locks: &Locks) {

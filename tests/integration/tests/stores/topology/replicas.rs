@@ -5,7 +5,6 @@ use futures::future::join_all;
 use redlock_testkit::asking::millis;
 use redlock_testkit::network::{Network, Protocol};
 
-use super::switchover::{allow_failover, await_replicas, slow_sentinels};
 use super::*;
 
 const TTL: u64 = 20_000;

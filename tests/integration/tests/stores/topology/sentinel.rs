@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use redlock_testkit::hostile::{HostileServer, Treatment};
+use redlock_testkit::support::poll;
 
 use super::refused::configured;
 use super::*;
@@ -47,14 +48,7 @@ fn failover_finds_the_new_master_process() {
     assert!(is_granted(&acquire(&node, "a", 1)));
 
     sentinels.server(0).kill();
-    let error = {
-        let mut last = None;
-        eventually("it is noticed", || {
-            last = acquire(&node, "b", 1).err();
-            last.is_some()
-        });
-        last.unwrap()
-    };
+    let error = poll(LIMIT, || acquire(&node, "b", 1), Result::is_err).unwrap_err();
     assert!(matches!(error.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected), "{error}");
 
     acquire_eventually(&node, "c", 1);

@@ -7,29 +7,11 @@ use std::net::TcpStream;
 use std::thread;
 
 use futures::future::join_all;
-use redlock::AcquireError;
 
-use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
-
-pub(super) fn guarded(config: RedisConfig) -> Locks {
-    block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).renew_at_most(LONG / 2).init()).unwrap()
-}
-
-#[track_caller]
-pub(super) fn assert_grants_and_renews(locks: &Locks) {
-    let guard = block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap();
-    block_on(guard.extend()).unwrap();
-    block_on(guard.release()).unwrap();
-}
 
 fn kill_sentinels(group: &RedisSentinels, count: usize) {
     (0..count).for_each(|index| group.sentinel(index).kill());
-}
-
-pub(super) fn kill_replicas(group: &RedisSentinels, count: usize) {
-    (1..=count).for_each(|index| group.server(index).kill());
-    await_replicas(group.server(0), 2 - count);
 }
 
 fn await_listed_replicas(group: &RedisSentinels, count: usize) {
@@ -40,13 +22,6 @@ fn await_listed_replicas(group: &RedisSentinels, count: usize) {
             matches!(listed, redlock::testing::servers::Reply::Array(replicas) if replicas.len() == count)
         });
     }
-}
-
-/// Each query has a connection of its own.
-pub(super) fn queries(sentinel: &RedisServer) -> u64 {
-    let stats = info(sentinel, "stats");
-    let (_, rest) = stats.split_once("total_connections_received:").unwrap();
-    rest.lines().next().unwrap().trim().parse().unwrap()
 }
 
 #[test]
@@ -70,12 +45,10 @@ fn replica_that_the_sentinels_list_by_another_address_counts() {
 fn sentinel_that_names_the_master_by_another_address_counts() {
     let group = slow_sentinels();
     let odd = group.sentinel(2);
-    let port = group.server(0).port().to_string();
     for setting in ["resolve-hostnames", "announce-hostnames"] {
         odd.command(&["SENTINEL", "CONFIG", "SET", setting, "yes"]).unwrap();
     }
-    odd.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
-    odd.command(&["SENTINEL", "MONITOR", "mymaster", "localhost", &port, "2"]).unwrap();
+    monitor(odd, "localhost", group.server(0).port());
 
     let locks = guarded(by_sentinels(&group));
     kill_replicas(&group, 1);
@@ -87,8 +60,7 @@ fn sentinel_that_names_the_master_by_another_address_counts() {
 #[test]
 fn proof_does_not_wait_for_a_sentinel_that_hangs() {
     let group = slow_sentinels();
-    let two = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, &group.sentinel_addresses()[..2]).unwrap();
-    let locks = guarded(two);
+    let locks = guarded(by_addresses(&group.sentinel_addresses()[..2]));
     kill_replicas(&group, 1);
     group.sentinel(1).pause().unwrap();
 
@@ -108,8 +80,7 @@ fn replica_that_the_sentinels_do_not_announce_leaves_only_their_proof() {
     assert_grants_and_renews(&locks);
 
     kill_sentinels(&group, 2);
-    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-    assert!(error.to_string().contains("may have been replaced"), "{error}");
+    assert_lacks_proof(&locks);
 }
 
 #[test]
@@ -164,9 +135,7 @@ fn master_stops_without_either_proof_and_resumes_with_one() {
             assert!(report.contains("may have been replaced"), "{report}");
         });
 
-        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-        assert!(matches!(error, AcquireError::Unavailable { .. }), "{error}");
-        assert!(error.to_string().contains("may have been replaced"), "{error}");
+        assert_lacks_proof(&locks);
     });
 
     group.sentinel(0).restart().unwrap();
@@ -191,9 +160,7 @@ fn only_a_stated_longest_ttl_allows_an_older_proof() {
     kill_replicas(&group, 1);
     kill_sentinels(&group, 2);
     assert_grants_and_renews(&stated);
-
-    let error = block_on(adopted.lock("job").try_acquire()).unwrap_err();
-    assert!(error.to_string().contains("may have been replaced"), "{error}");
+    assert_lacks_proof(&adopted);
 }
 
 #[test]
@@ -236,22 +203,43 @@ fn new_client_asks_the_servers_how_long_the_replicas_have_been_attached() {
     });
 }
 
+/// Checks that a new master gets no marker, for this cause, until `absent` has returned.
+fn assert_quarantine_waits(group: &RedisSentinels, config: RedisConfig, absent: &RedisServer, cause: &str) {
+    let ttl = Duration::from_secs(4);
+    let locks = block_on(patient().redis(config).ttl(ttl).max_ttl(ttl).build()).unwrap();
+
+    eventually("the error names the cause", || {
+        block_on(locks.lock("job").try_acquire()).unwrap_err().to_string().contains(cause)
+    });
+    eventually("the report names the cause", || {
+        block_on(locks.preflight()).readiness().to_string().contains(cause)
+    });
+    assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
+
+    absent.restart().unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+}
+
 #[test]
 fn quarantine_begins_only_once_most_sentinels_name_the_master() {
     let group = slow_sentinels();
     kill_sentinels(&group, 2);
-    let ttl = Duration::from_secs(4);
-    let locks = block_on(patient().redis(by_sentinels(&group)).ttl(ttl).max_ttl(ttl).build()).unwrap();
 
-    eventually("the error names the cause", || {
-        let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
-        error.to_string().contains("more than half of the sentinels")
-    });
-    eventually("the report names the cause", || {
-        block_on(locks.preflight()).readiness().to_string().contains("more than half of the sentinels")
-    });
-    assert_eq!(group.server(0).command(&["EXISTS", "#redlock:marker"]).unwrap().integer(), Some(0));
+    assert_quarantine_waits(
+        &group,
+        by_sentinels(&group),
+        group.sentinel(0),
+        "more than half of the sentinels",
+    );
+}
 
-    group.sentinel(0).restart().unwrap();
-    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+#[test]
+fn half_of_the_list_starts_a_quarantine_only_if_no_server_is_missing() {
+    let group = slow_sentinels();
+    group.sentinel(1).kill();
+    kill_replicas(&group, 1);
+
+    let two = by_addresses(&group.sentinel_addresses()[..2]);
+    let cause = "more than half of the sentinels, and of those in addrs";
+    assert_quarantine_waits(&group, two, group.server(1), cause);
 }

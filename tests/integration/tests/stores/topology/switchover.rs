@@ -11,34 +11,6 @@ use super::*;
 
 const TTL: u64 = 300_000;
 
-/// Sentinels that go on naming the old master after a promotion, because they cannot change a
-/// server's role.
-pub(super) fn slow_sentinels() -> RedisSentinels {
-    let group = steady_sentinels(RedisSentinels::start().unwrap());
-    tell_sentinels(&group, "SENTINEL SET mymaster rename-command SLAVEOF ECHO");
-    await_replicas(group.server(0), 2);
-    group
-}
-
-/// Lets the first of the slow sentinels promote a replica.
-pub(super) fn allow_failover(group: &RedisSentinels) {
-    let command = ["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "SLAVEOF"];
-    group.sentinel(0).command(&command).unwrap();
-}
-
-pub(super) fn await_replicas(master: &RedisServer, count: usize) {
-    eventually("the replicas follow", || {
-        let info = info(master, "replication");
-        info.matches("state=online").count() == count && info.matches("state=").count() == count
-    });
-}
-
-/// Promotes the first replica, and waits until its master has lost it.
-pub(super) fn promote_replica(group: &RedisSentinels) {
-    group.server(1).promote().unwrap();
-    await_replicas(group.server(0), 1);
-}
-
 #[track_caller]
 fn assert_failover(vote: Vote, promoted: &RedisServer) {
     let error = vote.unwrap_err();
@@ -208,7 +180,7 @@ fn renewals_use_wait_again_after_its_permission_is_restored() {
 fn grants_cause_no_queries_to_sentinels() {
     let group = slow_sentinels();
     // The count includes the queries of this test.
-    let connections = |index| super::succession::queries(group.sentinel(index));
+    let connections = |index| queries(group.sentinel(index));
     let (started, before) = (Instant::now(), (0..3).map(connections).sum::<u64>());
     let node = connected(by_sentinels(&group));
     assert!(is_granted(&acquire(&node, "a", 1)));

@@ -74,6 +74,15 @@ impl Member {
     fn await_probes(&self, count: usize) {
         eventually("the client tests the server", || self.state().probes >= count);
     }
+
+    /// Checks that an extension succeeds if the stall ends after the client's second probe.
+    fn assert_extends_after_stall(&self, node: &Arc<ZooKeeperNode>, lock: &str) {
+        thread::scope(|scope| {
+            scope.spawn(|| assert!(is_granted(&extend(node, lock, 1, 50_000))));
+            self.await_probes(2);
+            self.network.proxy(0, 0).mend();
+        });
+    }
 }
 
 fn serve(mut client: TcpStream, gateway: &str, state: &Mutex<State>) -> io::Result<()> {
@@ -128,11 +137,7 @@ fn slow_disk_keeps_its_session(server: &ZooKeeperEnsemble) {
     let before = member.state().session_requests;
 
     member.set(Condition::SlowDisk);
-    thread::scope(|scope| {
-        scope.spawn(|| assert!(is_granted(&extend(&node, "slow", 1, 50_000))));
-        member.await_probes(2);
-        member.network.proxy(0, 0).mend();
-    });
+    member.assert_extends_after_stall(&node, "slow");
     assert_eq!(member.state().session_requests, before);
 }
 
@@ -201,11 +206,7 @@ fn slow_ensemble_gets_one_trial_session(server: &ZooKeeperEnsemble) {
 
     members[1..].iter().for_each(|member| member.set(Condition::UnusedSlowDisk));
     members[0].set(Condition::SlowDisk);
-    thread::scope(|scope| {
-        scope.spawn(|| assert!(is_granted(&extend(&node, "ensemble", 1, 50_000))));
-        members[0].await_probes(2);
-        members[0].network.proxy(0, 0).mend();
-    });
+    members[0].assert_extends_after_stall(&node, "ensemble");
     assert!(requests() <= before + 1);
 }
 
@@ -216,11 +217,7 @@ fn busy_slow_ensemble_gets_one_extra_probe(server: &ZooKeeperEnsemble) {
 
     members.iter().rev().for_each(|member| member.set(Condition::SlowDisk));
     let before = probes();
-    thread::scope(|scope| {
-        scope.spawn(|| assert!(is_granted(&extend(&node, "busy", 1, 50_000))));
-        members[0].await_probes(2);
-        members[0].network.proxy(0, 0).mend();
-    });
+    members[0].assert_extends_after_stall(&node, "busy");
     assert!(probes() <= before + 1);
 }
 
