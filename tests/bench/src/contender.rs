@@ -9,7 +9,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use redlock::Locks;
 use rslock::LockManager;
 
-use super::{Result, bare_fred, harness::Entry, place::Caller};
+use super::{Result, harness::Entry, place::Caller};
 
 /// The TTL of every contender.
 const TTL: Duration = Duration::from_secs(30);
@@ -27,8 +27,6 @@ pub type Connecting = BoxFuture<'static, Result<Arc<dyn Contender>>>;
 pub const OURS: &str = "redlock, current-thread";
 /// The same from a runtime with two threads.
 pub const OURS_MULTI: &str = "redlock, multi-thread";
-/// The bare client: SET NX PX, compare and delete.
-pub const FRED: &str = "fred, current-thread";
 pub const RSLOCK: &str = "rslock, current-thread";
 /// The same on a runtime with two threads.
 pub const RSLOCK_MULTI: &str = "rslock, multi-thread";
@@ -44,7 +42,6 @@ fn start(name: &'static str) -> Entry {
     let new = |caller, connect| Entry::new(name, caller, connect);
     match name {
         OURS_MULTI => new(Caller::MultiThread, ours),
-        FRED => new(Caller::CurrentThread, bare_fred::plain),
         RSLOCK => new(Caller::CurrentThread, rslock).may_fail(),
         RSLOCK_MULTI => new(Caller::MultiThread, rslock).may_fail(),
         _ => new(Caller::CurrentThread, ours),

@@ -18,12 +18,12 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisFleet, RedisServer, redis_program};
 use redlock_testkit::support::{LIMIT, poll};
 
+use super::Result;
 use super::contender::{Connecting, Contender, Reader};
 use super::layout::FLOOR_LEAD;
 use super::progress::Progress;
 use super::section::Section;
 use super::table::Table;
-use super::{Result, bare_fred};
 
 /// How much to measure.
 #[derive(Clone, Debug, clap::Args)]
@@ -48,12 +48,8 @@ type Count = fn(Load) -> Result<u64>;
 
 const COLUMNS: [(u32, Count); 3] = [(1, count_server), (TOGETHER, count_server), (TOGETHER, count_client)];
 
-const CONTENDERS: [(&str, Connect); 4] = [
-    ("redlock", fenced),
-    ("redlock unfenced", unfenced),
-    ("redlock shared", shared),
-    ("fred (SET NX)", bare_fred::plain),
-];
+const CONTENDERS: [(&str, Connect); 3] =
+    [("redlock", fenced), ("redlock unfenced", unfenced), ("redlock shared", shared)];
 
 fn fenced(urls: Vec<String>) -> Connecting {
     connect(urls, true, |locks| locks)

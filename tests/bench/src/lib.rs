@@ -3,10 +3,9 @@
 //! A new benchmark is a file with a function `run` that returns a [`section::Section`], a few lines
 //! in `command.rs`, a pair of marks in `docs/performance.md`, `load.md` or `loopback.md`, and its
 //! name in `tests/bench.rs`. A new thing to measure is a [`contender::Contender`].
-
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 
-pub mod bare_fred;
 pub mod command;
 pub mod contender;
 pub mod contention;

@@ -67,9 +67,7 @@ fn clients(effort: &Effort, row: Row) -> Result<Vec<Client>> {
     let mut clients = vec![client("redlock", row.ours)];
 
     match (row.layout.is_single(), row.load) {
-        #[cfg(feature = "redissun")]
         (true, rows::Load::Free { .. }) => clients.push(client("redissun", Strategy::RedissunFenced)),
-        #[cfg(feature = "redissun")]
         (true, _) => clients.push(client("redissun", Strategy::RedissunFair)),
         _ => clients.push(client("rslock", Strategy::Rslock)),
     }
@@ -79,7 +77,6 @@ fn clients(effort: &Effort, row: Row) -> Result<Vec<Client>> {
         return Ok(clients);
     }
 
-    #[cfg(feature = "etcd")]
     if !row.layout.is_single() {
         clients.push(client("etcd", Strategy::Etcd));
     }
@@ -188,20 +185,6 @@ fn describe(effort: &Effort, server: &str, has_bulk_writes: bool, hold_millis: O
     let [shortest, longest] = rows::contended_blocks(effort);
     let hold = hold_millis.map_or_else(|| "briefly".to_owned(), |millis| format!("for {millis:.1}ms"));
     let batches = if has_bulk_writes { "writes batches with" } else { "does not use" };
-    let about_etcd = match cfg!(feature = "etcd") {
-        true => {
-            "\"etcd\" is its own lock API on three members, with a reused lease. The setup favours it: clients reach its leader \
-                 over the shortest round trip, and links between members have no delay."
-        }
-        false => "**etcd was left out**: it needs the feature `etcd`.",
-    };
-    let about_redissun = match cfg!(feature = "redissun") {
-        true => {
-            "\"Single\" rows use one server. redissun, a port of Redisson, uses its fenced lock for uncontended names, and \
-             otherwise its fair lock."
-        }
-        false => "**A single server was left out**: it needs the feature `redissun`.",
-    };
 
     Section::new("The recommended setup")
         .text(format!(
@@ -218,6 +201,12 @@ fn describe(effort: &Effort, server: &str, has_bulk_writes: bool, hold_millis: O
              - **Cold start:** each lock uses a new client, and on etcd a new lease. This includes the TCP handshake, which the \
              proxies do not delay."
         ))
-        .text(about_etcd)
-        .text(about_redissun)
+        .text(
+            "\"etcd\" is its own lock API on three members, with a reused lease. The setup favours it: clients reach its leader \
+             over the shortest round trip, and links between members have no delay.",
+        )
+        .text(
+            "\"Single\" rows use one server. redissun, a port of Redisson, uses its fenced lock for uncontended names, and \
+             otherwise its fair lock.",
+        )
 }

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use redlock::Locks;
-#[cfg(feature = "etcd")]
-use redlock::testing::servers::EtcdEnsemble;
-use redlock::testing::servers::{MemcachedServer, RedisFleet, ZooKeeperEnsemble};
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 
 use super::Result;
 use super::contender::{Connecting, Contender};
@@ -42,8 +40,8 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let never_evicts = MemcachedServer::options().arg("-M");
     let alone_with_m = never_evicts.start()?;
     let caches_with_m = (0..5).map(|_| never_evicts.start()).collect::<Result<Vec<_>, _>>()?;
-    #[allow(unused_mut, reason = "etcd joins them where it is built in")]
-    let mut stores = vec![
+    let etcd = EtcdEnsemble::start(3)?;
+    let stores = [
         ("memory", Vec::new()),
         ("file", vec![format!("file://{}", directory.path().display())]),
         ("redis, 1", one.admin_urls()),
@@ -53,11 +51,8 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
         ("memcached, 5", caches.iter().map(cache).collect()),
         ("memcached -M, 5", caches_with_m.iter().map(cache).collect()),
         ("zookeeper, 3 members", vec![format!("zookeeper://{}", zookeeper.addresses().join(","))]),
+        ("etcd, 3 members", vec![format!("etcd://{}", etcd.addresses().join(","))]),
     ];
-    #[cfg(feature = "etcd")]
-    let etcd = EtcdEnsemble::start(3)?;
-    #[cfg(feature = "etcd")]
-    stores.push(("etcd, 3 members", vec![format!("etcd://{}", etcd.addresses().join(","))]));
     let entry = |name| Entry::new(name, Caller::CurrentThread, connect);
     let entries = stores.into_iter().map(|(name, urls)| (entry(name), urls)).collect();
     let blocks = Effort { blocks: effort.blocks, cycles: effort.cycles };

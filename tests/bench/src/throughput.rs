@@ -3,7 +3,7 @@
 use redlock::testing::servers::RedisFleet;
 
 use super::Result;
-use super::contender::{FRED, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
+use super::contender::{OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
 use super::figures::{Measured, Metric, counted, extent, table};
 use super::harness;
 use super::section::Section;
@@ -21,7 +21,7 @@ pub struct Effort {
 pub fn run(effort: &Effort) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let urls = fleet.admin_urls();
-    let entries = [OURS, OURS_MULTI, FRED, RSLOCK, RSLOCK_MULTI].map(entry).into();
+    let entries = [OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI].map(entry).into();
     let all = harness::measure("throughput", entries, &urls, &effort.tasks, &effort.blocks)?;
     let mut section = Section::new("Free locks, five nodes").text(format!(
         "Each task acquires and releases locks that nobody else wants. Where the rate stops rising, client and servers \

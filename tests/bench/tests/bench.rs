@@ -1,4 +1,5 @@
 //! Smoke tests: every benchmark runs on real servers. No test checks a speed.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::process::Command;
 

@@ -38,13 +38,10 @@ pub enum Strategy {
     /// Like `synced`, but it calls `try_acquire` with the same pauses as rslock.
     TryAcquire,
     /// etcd's own lock API, with one lease for all locks.
-    #[cfg(feature = "etcd")]
     Etcd,
     /// redissun's lock with fencing tokens, on one server.
-    #[cfg(feature = "redissun")]
     RedissunFenced,
     /// redissun's lock with a wait queue, on one server.
-    #[cfg(feature = "redissun")]
     RedissunFair,
 }
 
@@ -52,11 +49,7 @@ impl Strategy {
     /// On etcd each task needs its own client, because users of one lease do not exclude each
     /// other.
     fn shares_client(self) -> bool {
-        match self {
-            #[cfg(feature = "etcd")]
-            Self::Etcd => false,
-            _ => true,
-        }
+        self != Self::Etcd
     }
 }
 
@@ -230,20 +223,15 @@ enum Client {
     Ours(Locks),
     TryAcquire(Locks),
     Rslock(LockManager),
-    #[cfg(feature = "etcd")]
     Etcd(Box<etcd_client::LockClient>, etcd_client::LockOptions),
-    #[cfg(feature = "redissun")]
     RedissunFenced(redissun::Client),
-    #[cfg(feature = "redissun")]
     RedissunFair(redissun::Client),
 }
 
 enum Held {
     Ours(LockGuard),
     Rslock(rslock::Lock),
-    #[cfg(feature = "etcd")]
     Etcd(Box<etcd_client::LockClient>, etcd_client::LockResponse),
-    #[cfg(feature = "redissun")]
     Redissun(redissun::LockGuard),
 }
 
@@ -255,7 +243,6 @@ impl Client {
             manager.set_retry(1, PAUSE);
             return Ok(Self::Rslock(manager));
         }
-        #[cfg(feature = "etcd")]
         if strategy == Strategy::Etcd {
             /// The lease outlasts the benchmark, so it needs no renewal.
             const LEASE_SECONDS: i64 = 86_400;
@@ -266,7 +253,6 @@ impl Client {
                 etcd_client::LockOptions::new().with_lease(lease),
             ));
         }
-        #[cfg(feature = "redissun")]
         if matches!(strategy, Strategy::RedissunFenced | Strategy::RedissunFair) {
             let [url] = &options.urls[..] else { return Err("redissun needs exactly one server".into()) };
             let client = redissun::Client::builder().url(url).lock_lease(TTL).build().await?;
@@ -291,15 +277,12 @@ impl Client {
     async fn acquire(&self, name: &str) -> Result<Held> {
         match self {
             Self::Ours(locks) => Ok(Held::Ours(locks.lock(name).acquire().await?)),
-            #[cfg(feature = "etcd")]
             Self::Etcd(client, options) => {
                 let mut client = client.clone();
                 let lock = client.lock(name, Some(options.clone())).await?;
                 Ok(Held::Etcd(client, lock))
             }
-            #[cfg(feature = "redissun")]
             Self::RedissunFenced(client) => Ok(Held::Redissun(client.fenced_lock(name).lock().await?)),
-            #[cfg(feature = "redissun")]
             Self::RedissunFair(client) => Ok(Held::Redissun(client.fair_lock(name).lock().await?)),
             Self::TryAcquire(locks) => poll(|| try_ours(locks, name)).await,
             Self::Rslock(manager) => poll(|| try_rslock(manager, name)).await,
@@ -344,9 +327,7 @@ impl Held {
                 }
                 result => Ok(result?),
             },
-            #[cfg(feature = "etcd")]
             Self::Etcd(mut client, lock) => Ok(client.unlock(lock.key()).await.map(drop)?),
-            #[cfg(feature = "redissun")]
             Self::Redissun(guard) => Ok(guard.unlock().await?),
             Self::Rslock(lock) => {
                 lock.release().await;

@@ -106,10 +106,7 @@ pub(super) fn chosen(effort: &Effort) -> Vec<Row> {
 }
 
 fn all(effort: &Effort) -> Vec<Row> {
-    let mut layouts = vec![Layout::Near, Layout::Far, Layout::Mixed];
-    if cfg!(feature = "redissun") {
-        layouts.extend([Layout::SingleNear, Layout::SingleFar]);
-    }
+    let layouts = [Layout::Near, Layout::Far, Layout::Mixed, Layout::SingleNear, Layout::SingleFar];
 
     let mut loads: Vec<_> = effort.tasks.iter().map(|&tasks| Load::Free { tasks }).collect();
     loads.push(Load::NextTask);

@@ -36,7 +36,7 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start(layout: Layout, options: &RedisOptions) -> Result<Self> {
-        let has_etcd = cfg!(feature = "etcd") && !layout.is_single();
+        let has_etcd = !layout.is_single();
         let etcd = has_etcd.then(|| start_etcd(layout)).transpose()?;
         let fleet = SyncedFleet::start(options.clone(), layout.round_trips())?;
         std::thread::sleep(FLOOR_LEAD);
