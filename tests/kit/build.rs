@@ -1,6 +1,7 @@
 //! Compiles the clock shim, and tells the package where it is.
 //!
 //! Only a build script keeps the shim up to date for every way of running a test.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::env;
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! Injects faults into real servers, connections and clients, and checks the history of the locks.
-
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 
 pub mod chaos;

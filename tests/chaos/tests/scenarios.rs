@@ -1,6 +1,7 @@
 //! Every scenario passes with all safeguards, and fails without each safeguard that it tests.
 //!
 //! The tests are generated from the list of scenarios, so a new scenario needs no entry here.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 use std::path::Path;

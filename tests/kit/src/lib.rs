@@ -1,5 +1,5 @@
 //! Fixtures for tests on real servers.
-
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 
 pub mod armed;

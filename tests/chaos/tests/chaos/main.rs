@@ -1,4 +1,5 @@
 //! The chaos command, its parts and its scenarios.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod chaos_command;
 mod diagnosis;

@@ -1,4 +1,5 @@
 //! A process that holds locks, for tests that kill it or let several of them contend.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::io::{self, Read as _};

@@ -1,4 +1,5 @@
 //! Locks on real servers that fail, and the fixtures that inject the faults.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod clocks;
 mod hostile;

@@ -1,4 +1,5 @@
 //! The public API on real servers.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod bad_input;
 mod debug_output;

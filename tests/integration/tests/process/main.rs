@@ -1,5 +1,6 @@
 //! Process-wide state. The tests of `observability` share one subscriber. Every other test that
 //! changes such state runs in its own process, usually with `redlock_testkit::isolated`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod blocking_calls;
 mod children;

@@ -1,4 +1,5 @@
 //! The manual, the library's layers and the traits of its public types. These tests need no server.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod audit_guide;
 mod citations;

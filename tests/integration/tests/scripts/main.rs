@@ -2,6 +2,7 @@
 //! measure them.
 //!
 //! This is a binary of its own, so that `.ci/mutation/lua` builds little.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod fixture;
 mod mutation;

@@ -1,4 +1,5 @@
 //! Each store on real servers.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 #[macro_use]
 mod every_store;

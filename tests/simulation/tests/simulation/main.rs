@@ -1,4 +1,5 @@
 //! Tests on virtual time. They need no server.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod contention;
 mod election;
