@@ -23,8 +23,10 @@ fn assert_reported_once(ran: &Finished) {
 
 /// The first three servers are the right list, and the fourth is stopped.
 fn assert_each_mistake_has_a_remedy<S: Server>(start: fn() -> S, url: fn(&S) -> String) {
-    // Each returns the end of the wrong list.
-    let mistakes: [fn(&[String]) -> Vec<String>; 4] = [
+    /// Returns the end of a wrong list.
+    type Mistake = fn(&[String]) -> Vec<String>;
+
+    let mistakes: [Mistake; 4] = [
         |urls| vec![urls[3].clone()],
         |urls| vec![urls[2].replace("127.0.0.1", "localhost")],
         |_| Vec::new(),

@@ -50,8 +50,7 @@ fn output(code: i32, line: &str, file: &str) -> String {
         assert!(listener.accept().is_err(), "it has connected: {ran}");
     }
     if !file.is_empty() {
-        let error =
-            block_on(Locks::from_toml(folder.join("my.toml"))).expect_err("the library refuses it too");
+        let error = block_on(Locks::from_toml(folder.join("my.toml"))).unwrap_err();
         assert!(ran.stderr.contains(&error.to_string()), "the library says {error}: {ran}");
         assert!(!folder.join("locks").exists(), "it has created the directory: {ran}");
     }

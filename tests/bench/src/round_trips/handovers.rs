@@ -20,7 +20,7 @@ pub(super) async fn count(bench: &Bench<'_>) -> Result<()> {
     let permit = async |name: &str| {
         let _kept = first.semaphore(name, 2).acquire().await?;
         let permit = first.semaphore(name, 2).acquire().await?;
-        hand_over(bench, permit.release(), next.semaphore(name, 2).acquire()).await
+        Box::pin(hand_over(bench, permit.release(), next.semaphore(name, 2).acquire())).await
     };
     bench.row(&format!("{LABEL}: a permit"), permit).await?;
 

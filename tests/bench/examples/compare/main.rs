@@ -2,7 +2,7 @@
 //! `tests/chaos/README.md`.
 //!
 //! ```sh
-//! cargo run -p redlock-chaos --features compare --example compare -- table --write tests/chaos/README.md
+//! cargo run -p redlock-bench --example compare -- table --write tests/chaos/README.md
 //! ```
 //!
 //! One executable has three roles: it makes the table, it is the clients in Rust, and it is the tool.
