@@ -1,7 +1,7 @@
 //! Installs the other libraries, runs the tool once for each cell, and formats the results.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Output};
 use std::{env, fs};
 
 use redlock_testkit::marked::Marks;
@@ -44,6 +44,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut table = format!("| library | {} |\n{}|\n", titles.join(" | "), "|---".repeat(1 + FAULTS.len()));
     print!("{table}");
     for (name, nodes, program) in libraries {
+        // Runs side by side overload a small machine, and then end without a verdict.
         let runs = FAULTS.map(|faults| {
             Command::new(&tool)
                 .args(["--json", "--seed", "1", "--for", &options.length, "--nodes", nodes])
@@ -53,9 +54,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 .arg("--")
                 .args(&program)
                 .arg(name)
-                .stdout(Stdio::piped())
-                .stderr(Stdio::null())
-                .spawn()
+                .output()
         });
         let cells = runs.map(|run| cell(run?)).into_iter().collect::<Result<Vec<_>>>()?;
         let row = format!("| {name} | {} |\n", cells.join(" | "));
@@ -70,8 +69,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn cell(run: Child) -> Result<String> {
-    let result: Value = serde_json::from_slice(&run.wait_with_output()?.stdout)?;
+fn cell(run: Output) -> Result<String> {
+    let result: Value = serde_json::from_slice(&run.stdout)?;
     let handovers = &result["handovers"];
     match (result["outcome"].as_str(), result["violations"][0]["rule"].as_str()) {
         (Some(outcome @ ("passed" | "inconclusive")), _) => Ok(format!("{outcome} ({handovers})")),
