@@ -1,4 +1,4 @@
-//! Short tests that run on every store. To add one, copy a function, and add its name to the list.
+//! Short tests that run on every store. To add one, copy a function, and add its name after a comma.
 //!
 //! Each of these starts its own servers. A check that has to wait belongs in `promises.rs`, where
 //! many share them.
