@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 
+use clap::Parser;
 use libtest_mimic::{Arguments, Trial};
 use redlock::Protections;
 use redlock_chaos::scenarios::{self, Finding, Scenario, Unplayed};
@@ -26,6 +27,14 @@ const WITHOUT_SEED: [(&str, &str, &str); 3] = [
     ("max_ttl_lowered", "short-quarantine", TWO_HOLDERS),
 ];
 
+#[derive(Parser)]
+struct Options {
+    #[command(flatten)]
+    arguments: Arguments,
+    /// The built-in harness takes several filters, and `cargo test` passes them to every binary.
+    further_filters: Vec<String>,
+}
+
 fn main() -> ExitCode {
     let mut tests = vec![
         test("every_safeguard_has_a_scenario", every_safeguard_has_a_scenario),
@@ -36,8 +45,13 @@ fn main() -> ExitCode {
     tests.extend(scenarios::all().flat_map(tests_of));
     tests.extend(tests_of_seeds());
 
+    let Options { mut arguments, further_filters: mut filters } = Options::parse();
+    filters.extend(arguments.filter.take());
+    let matches =
+        |name: &str, filter: &str| if arguments.exact { name == filter } else { name.contains(filter) };
+    tests.retain(|test| filters.is_empty() || filters.iter().any(|filter| matches(test.name(), filter)));
+
     // Unlike the built-in harness, this one does not read the variable.
-    let mut arguments = Arguments::from_args();
     let threads = std::env::var("RUST_TEST_THREADS").ok().and_then(|number| number.parse().ok());
     arguments.test_threads = arguments.test_threads.or(threads);
 

@@ -86,14 +86,18 @@ fn open_as_root(path: &Path, creates: bool) -> Result<OwnedFd> {
     match resolve(CWD, path, creates, MAX_LINKS) {
         Ok(found) => openat(found, ".", READ, Mode::empty()).map_err(cannot("open", path)),
         Err(Obstacle::Link(user)) => Err(foreign_link(path, user)),
-        Err(Obstacle::Failed(errno)) if creates => Err(cannot("create", path)(errno)),
+        Err(Obstacle::Failed(errno)) if creates => Err(cannot("create the directory", path)(errno)),
         Err(Obstacle::Failed(errno)) => Err(cannot("open", path)(errno)),
     }
 }
 
 fn open_as_user(path: &Path, creates: bool) -> Result<OwnedFd> {
     if creates {
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(cannot_io("create", path))?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(path)
+            .map_err(cannot_io("create the directory", path))?;
     }
 
     openat(CWD, path, READ, Mode::empty()).map_err(cannot("open", path))
