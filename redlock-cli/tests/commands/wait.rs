@@ -58,7 +58,8 @@ pub(crate) fn assert_wait_admits(urls: &[String]) {
 
 #[test]
 fn new_nodes_are_admitted_after_a_quarantine() {
-    let (redis, memcached) = (RedisFleet::start(3).unwrap(), MemcachedServer::start().unwrap());
+    let redis = RedisFleet::start(3).unwrap();
+    let memcached = MemcachedServer::start().unwrap();
 
     side_by_side([redis.urls(), vec![memcached.url()]], |urls| assert_wait_admits(&urls));
 }

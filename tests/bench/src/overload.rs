@@ -101,7 +101,8 @@ fn measure(
         one
     });
 
-    let ([same, other], [.., highest]) = (bystanders.stop(runtime)?, &offered);
+    let [same, other] = bystanders.stop(runtime)?;
+    let [.., highest] = &offered;
     let busy: u64 = offered.iter().map(|one| one.busy).sum();
     Ok([
         load.label(),

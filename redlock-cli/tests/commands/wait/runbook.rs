@@ -81,7 +81,8 @@ fn rolling_restart_keeps_locks_and_leader() {
 
 #[test]
 fn loop_stops_when_a_node_is_unusable() {
-    let (fleet, sandbox) = (fleet(3), Sandbox::new());
+    let fleet = fleet(3);
+    let sandbox = Sandbox::new();
     let mut script = start_loop(&sandbox, &fleet, Duration::from_secs(30));
     assert!(asks_for_restart(&mut script));
     // The server comes back with a setting that clients refuse.

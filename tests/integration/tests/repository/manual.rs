@@ -119,7 +119,8 @@ pub(crate) fn configuration() -> String {
 /// rustdoc includes this page but no other, so `config.rs` gives each link another target.
 #[test]
 fn configuration_links_work_in_rustdoc() {
-    let (page, module) = (configuration(), read("redlock/src/config.rs"));
+    let page = configuration();
+    let module = read("redlock/src/config.rs");
     for link in page.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
         assert!(link.starts_with('#') || link.contains("://"), "{link} must be a reference link");
     }

@@ -15,7 +15,8 @@ use crate::observability::stage::Stage;
 
 #[test]
 fn handoffs_cause_no_self_wait_warning() {
-    let (stage, world) = (Stage::new(), Simulated::new());
+    let stage = Stage::new();
+    let world = Simulated::new();
     let lock = world.client(&stage).lock(stage.name("brisk")).ttl(Duration::from_millis(600));
 
     // The last waiter queues behind many short holds, for longer than its TTL.
@@ -138,7 +139,8 @@ fn recorder_installed_after_the_build_gets_nothing() {
 
 #[test]
 fn late_caller_causes_no_warning() {
-    let (stage, world) = (Stage::new(), Simulated::new());
+    let stage = Stage::new();
+    let world = Simulated::new();
     world.links[0].set_for(Op::Extend, Fault::delay(Duration::ZERO, Duration::from_millis(1)));
     let guard = world.run(world.client(&stage).lock(stage.name("late")).acquire()).unwrap();
     let mut extension = Box::pin(guard.extend());

@@ -11,7 +11,8 @@ use super::*;
 
 #[test]
 fn tokens_rise_with_redis_or_etcd_down() {
-    let (redis, ensemble) = (RedisFleet::start(2).unwrap(), start_unsynced(1));
+    let redis = RedisFleet::start(2).unwrap();
+    let ensemble = start_unsynced(1);
     let nodes: Vec<_> = redis.urls().into_iter().chain([ensemble.url()]).collect();
     // A Redis that was restarted would not vote for the longest TTL.
     let builder = patient().nodes(nodes).restart_guard(false);

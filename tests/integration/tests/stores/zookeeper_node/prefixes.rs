@@ -28,7 +28,8 @@ fn paths_of_others_are_left_alone() {
 }
 
 fn name_that_clashes_with_an_outer_prefix_is_refused(ensemble: &ZooKeeperEnsemble) {
-    let (outer, inner) = (connected(config(ensemble, "app")), connected(config(ensemble, "app/jobs")));
+    let outer = connected(config(ensemble, "app"));
+    let inner = connected(config(ensemble, "app/jobs"));
 
     let first = counter(acquire(&outer, "jobs", 1, 40_000));
     clash(acquire(&inner, "lock", 2, 40_000), "/app/jobs/lock");
