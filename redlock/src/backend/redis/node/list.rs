@@ -13,7 +13,7 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::server_info::is_at_least;
 use crate::backend::redis::config::{RedisConfig, acl};
-use crate::backend::redis::session::preflight;
+use crate::backend::redis::session::preflight::{self, OptionalCommand};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
@@ -54,20 +54,21 @@ async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> 
 
     // Periods are listed without an operator's request, and maybe long after the last test. The
     // permission may have been revoked since.
-    let trusts_last_test = matches!(listed, Listed::Locks) || acl::is_expected("+scan", &node.state.config);
+    let trusts_last_test =
+        matches!(listed, Listed::Locks) || OptionalCommand::Scan.is_expected(&node.state.config);
     if trusts_last_test && session.may_scan.load(Ordering::Relaxed) {
         return false;
     }
 
     // Never wait for another caller's test, because its future may not be polled meanwhile.
-    let is_denied = preflight::is_denied(&node.state, session, preflight::scan_command()).await;
+    let is_denied = preflight::is_denied(&node.state, session, OptionalCommand::Scan.words()).await;
     session.may_scan.store(!is_denied, Ordering::Relaxed);
     is_denied
 }
 
 /// Whether only an attempt can show if the user may list keys.
 pub(super) fn may_log_refusal(node: &RedisNode, session: &Session) -> bool {
-    !can_test_permissions(session) && !acl::is_expected("+scan", &node.state.config)
+    !can_test_permissions(session) && !OptionalCommand::Scan.is_expected(&node.state.config)
 }
 
 fn can_test_permissions(session: &Session) -> bool {

@@ -1,7 +1,7 @@
 //! Reads a server's configuration for preflight. This takes three round trips, unless the handshake
 //! has left a [`Preview`]. It needs no extra permissions, and avoids commands that the user is not
 //! allowed to run. The handshake's readings precede the test of the permissions, so they rely on
-//! those that the user is [expected](acl::is_expected) to have.
+//! those that the user is [expected](OptionalCommand::is_expected) to have.
 
 mod aof;
 mod check;
@@ -27,7 +27,7 @@ use super::server_reads::{SettingReplies, info_text, read_clock};
 use super::state::{NodeState, Session};
 use crate::backend::fault::Fault;
 use crate::backend::redis::codec::server_info::Server;
-use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::node::{ClockReading, Code, Examination};
@@ -37,7 +37,7 @@ use default_user::{
     DefaultUser, DefaultUserReadings, default_user, default_user_affects_access, examine_default_user,
 };
 use judge::Client;
-use permissions::{ACL_GETUSER, CONFIG_GET};
+pub(crate) use permissions::OptionalCommand;
 pub(crate) use replicated::adapt_to_replication;
 use settings::Settings;
 use unread::Unread;
@@ -58,35 +58,25 @@ pub(crate) struct Preview {
     pub(crate) readings: Option<Readings>,
 }
 
-/// The commands that are sent only if they are permitted. In this order, the first two share a call
-/// of the handshake.
-fn optional_commands() -> [Vec<Value>; 3] {
-    [
-        vec!["CONFIG".into(), "GET".into(), "appendfsync".into()],
-        scan_command(),
-        vec!["ACL".into(), "GETUSER".into(), "default".into()],
-    ]
-}
-
-/// The command with which the permission `+scan` is tested.
-pub(crate) fn scan_command() -> Vec<Value> {
-    vec!["SCAN".into(), "0".into()]
+/// The words of each [`OptionalCommand`], in order.
+fn optional_commands() -> Vec<Vec<Value>> {
+    OptionalCommand::ALL.map(OptionalCommand::words).into()
 }
 
 /// Whether the result for the [`optional_commands`] shows that the user may run `SCAN`.
 pub(crate) fn allows_scan(permissions: &Checked) -> bool {
-    matches!(permissions.may.as_deref(), Some([_, check::May::Yes, _]))
+    OptionalCommand::Scan.answer_in(permissions.may.as_deref()) == Some(check::May::Yes)
 }
 
 /// Checks which of the optional commands the user may run, for a [`Preview`]. This does not load a
 /// script or access a key.
 pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
-    check::check_early(connection, None, optional_commands().into()).await
+    check::check_early(connection, None, optional_commands()).await
 }
 
 /// The settings that [`EarlyReplies::interpret`] needs.
 pub(crate) fn settings_to_read_ahead(config: &RedisConfig) -> Vec<&'static str> {
-    if acl::is_expected(CONFIG_GET, config) { judge::needed_settings() } else { Vec::new() }
+    if OptionalCommand::ConfigGet.is_expected(config) { judge::needed_settings() } else { Vec::new() }
 }
 
 /// The replies for a [`Preview`], from a round trip that does not know the server yet.
@@ -112,7 +102,7 @@ pub(crate) fn read_ahead<'a>(
         let check = check::check_early(connection, Some(permissions::main_key(&state.config)), commands);
 
         let needs_user = default_user_affects_access(state, config);
-        let reads_user = needs_user && acl::is_expected(ACL_GETUSER, &state.config);
+        let reads_user = needs_user && OptionalCommand::AclGetUser.is_expected(&state.config);
         let user = OptionFuture::from(reads_user.then(|| default_user(connection)));
 
         let (info, checked, user) = join3(connection.command("INFO", vec![]), check, user).await;
@@ -129,7 +119,7 @@ impl EarlyReplies {
         settings: &SettingReplies,
     ) -> Option<(Checked, Option<Readings>)> {
         let may = self.checked.as_ref()?.may.as_deref();
-        let optional = may.and_then(<[_]>::last_chunk::<3>).map(Vec::from);
+        let optional = may.and_then(<[_]>::last_chunk::<{ OptionalCommand::ALL.len() }>).map(Vec::from);
         let permissions = Checked { refusal: None, may: optional };
 
         let readings = self.readings(state, server, settings, &CheckResult::ScriptReply(permissions.clone()));
@@ -145,13 +135,13 @@ impl EarlyReplies {
         permissions: &CheckResult,
     ) -> Option<Readings> {
         let config = &state.config;
-        let may_read_settings = permissions::may_send(config, permissions, 0, CONFIG_GET);
-        if may_read_settings.is_ok() && !acl::is_expected(CONFIG_GET, config) {
+        let may_read_settings = permissions::may_send(config, permissions, OptionalCommand::ConfigGet);
+        if may_read_settings.is_ok() && !OptionalCommand::ConfigGet.is_expected(config) {
             return None;
         }
         let settings = Settings::of(settings, &may_read_settings);
 
-        let open = match permissions::may_send(config, permissions, 2, ACL_GETUSER) {
+        let open = match permissions::may_send(config, permissions, OptionalCommand::AclGetUser) {
             _ if !self.needs_user => None,
             Ok(()) => Some(self.user?.map(|user| user.is_open)),
             Err(why) => Some(Err(why)),
@@ -242,7 +232,7 @@ async fn complete_preview(
         Some(Preview { clocks, permissions, .. }) => (clocks, CheckResult::ScriptReply(permissions)),
         None => {
             let key = permissions::main_key(&state.config);
-            let check = check::check(connection, server, key, optional_commands().into());
+            let check = check::check(connection, server, key, optional_commands());
             let (first, permissions) = join(read_clock(state, connection), check).await;
             let first = first?;
 
@@ -316,9 +306,8 @@ pub(crate) async fn is_denied(state: &NodeState, session: &Session, command: Vec
 /// `ACL LOG`.
 pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'static str) -> Option<String> {
     let key = permissions::main_key(&state.config);
-    let checked =
-        check::check(&session.connection, &session.server, key, optional_commands().into()).await.ok()?;
-    let may_read = permissions::may_send(&state.config, &checked, 0, CONFIG_GET);
+    let checked = check::check(&session.connection, &session.server, key, optional_commands()).await.ok()?;
+    let may_read = permissions::may_send(&state.config, &checked, OptionalCommand::ConfigGet);
     settings::read_one(&session.connection, name, may_read).await.ok()
 }
 
@@ -335,7 +324,7 @@ fn read<'a>(
         let key = permissions::main_key(&state.config);
         let check = check::check(connection, server, key, tested_commands(&state.config));
 
-        let may_read = permissions::may_send(&state.config, permissions, 0, CONFIG_GET);
+        let may_read = permissions::may_send(&state.config, permissions, OptionalCommand::ConfigGet);
         let settings = Settings::read(connection, may_read);
         let user = examine_default_user(state, config, connection, server, permissions);
         let (info, checked, settings, user) =

@@ -7,7 +7,7 @@ use fred::interfaces::Resp3Frame;
 
 use super::aof;
 use super::check::CheckResult;
-use super::permissions::{self, ACL_GETUSER};
+use super::permissions::{self, OptionalCommand};
 use super::unread::{Unread, unread};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
@@ -38,7 +38,7 @@ pub(super) async fn examine_default_user(
         return DefaultUserReadings::default();
     }
 
-    let user = match permissions::may_send(&state.config, permissions, 2, ACL_GETUSER) {
+    let user = match permissions::may_send(&state.config, permissions, OptionalCommand::AclGetUser) {
         Ok(()) => default_user(connection).await,
         Err(why) => Err(why),
     };

@@ -8,10 +8,47 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::id::LockName;
 
-/// The optional permission to read settings, in ACL rule syntax.
-pub(super) const CONFIG_GET: &str = "+config|get";
-/// The optional permission to read the default user.
-pub(super) const ACL_GETUSER: &str = "+acl|getuser";
+/// A command that is sent only if it is permitted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OptionalCommand {
+    ConfigGet,
+    Scan,
+    AclGetUser,
+}
+
+impl OptionalCommand {
+    /// In this order, the first two share a call of the handshake.
+    pub(super) const ALL: [Self; 3] = [Self::ConfigGet, Self::Scan, Self::AclGetUser];
+
+    /// The command with which the permission is tested.
+    pub(crate) fn words(self) -> Vec<Value> {
+        match self {
+            Self::ConfigGet => vec!["CONFIG".into(), "GET".into(), "appendfsync".into()],
+            Self::Scan => vec!["SCAN".into(), "0".into()],
+            Self::AclGetUser => vec!["ACL".into(), "GETUSER".into(), "default".into()],
+        }
+    }
+
+    /// The permission, in ACL rule syntax.
+    fn permission(self) -> &'static str {
+        match self {
+            Self::ConfigGet => "+config|get",
+            Self::Scan => "+scan",
+            Self::AclGetUser => "+acl|getuser",
+        }
+    }
+
+    /// Whether the user is [expected](acl::is_expected) to have the permission.
+    pub(crate) fn is_expected(self, config: &RedisConfig) -> bool {
+        acl::is_expected(self.permission(), config)
+    }
+
+    /// Picks this command's answer from the answers for [all](Self::ALL) of them.
+    pub(super) fn answer_in(self, answers: Option<&[May]>) -> Option<May> {
+        let position = Self::ALL.iter().position(|&command| command == self)?;
+        answers?.get(position).copied()
+    }
+}
 
 /// Separates the command from the pattern of keys in a missing permission.
 const ON_KEYS: &str = " on keys ";
@@ -128,22 +165,20 @@ pub(super) fn acl_rules(missing: &[String]) -> String {
 }
 
 /// Checks whether a command is safe to send, because a denied one would leave an entry in the
-/// server's `ACL LOG`. `index` is the command's position in `checked`, and `permission` is its name
-/// in ACL rule syntax.
+/// server's `ACL LOG`. `checked` is the result for all optional commands.
 pub(super) fn may_send(
     config: &RedisConfig,
     checked: &CheckResult,
-    index: usize,
-    permission: &str,
+    command: OptionalCommand,
 ) -> Result<(), Unread> {
-    match checked.may().and_then(|may| may.get(index)) {
+    match command.answer_in(checked.may()) {
         Some(May::Yes | May::NoSuchCommand) => Ok(()),
         Some(May::No) => {
             let user = config.server.access.login.username.as_deref().unwrap_or("default");
-            Err(Unread::denied(format!("user {user} lacks the permission ({permission})")))
+            Err(Unread::denied(format!("user {user} lacks the permission ({})", command.permission())))
         }
-        None if acl::is_expected(permission, config)
-            || (permission == CONFIG_GET && config.expects_config_get) =>
+        None if command.is_expected(config)
+            || (command == OptionalCommand::ConfigGet && config.expects_config_get) =>
         {
             Ok(())
         }
@@ -198,7 +233,8 @@ mod tests {
     #[test]
     fn possibly_denied_command_is_not_sent() {
         let checked = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
-        let is_sent = |config: &RedisConfig, may| may_send(config, &checked(may), 0, CONFIG_GET).is_ok();
+        let is_sent =
+            |config: &RedisConfig, may| may_send(config, &checked(may), OptionalCommand::ConfigGet).is_ok();
         assert!(
             is_sent(&config(), Some(vec![May::Yes])) && is_sent(&config(), Some(vec![May::NoSuchCommand]))
         );
