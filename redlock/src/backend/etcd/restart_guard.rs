@@ -138,6 +138,8 @@ impl EtcdState {
         };
 
         if has_lost_data {
+            // Another etcd with the same flags has the same cluster id, and may have a later revision.
+            self.ensemble.transport.dialer.distrust_fallback();
             self.forget_counter_lease();
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! A running client reconnects to its servers while lookups hang or fail.
 
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{RedisCluster, RedisSentinels};
+use redlock::testing::servers::{EtcdEnsemble, RedisCluster, RedisSentinels};
 use redlock_testkit::asking::acquire;
 use redlock_testkit::resolver::{Outage, Resolver};
 use redlock_testkit::servers::Servers;
@@ -177,6 +177,24 @@ fn stranger_needs_dns(store: Store) {
 
     resolver.end_outage();
     eventually("the node reconnects", || probe(node).is_ok());
+}
+
+/// Only the store's own id tells two etcds with the same flags apart.
+#[test]
+fn etcd_with_another_id_needs_dns() {
+    let etcd = EtcdEnsemble::start(1).unwrap();
+    let network = gateways(&etcd.addresses());
+    let proxy = network.proxy(0, 0);
+    let resolver = Resolver::new(&[&proxy.reached_at()]);
+    let node = node(&client("etcd://node.test").restart_guard(true).env(resolver.clone()));
+    eventually("the node connects", || probe(&node).is_ok());
+
+    resolver.begin_outage(Outage::Fails);
+    proxy.reset();
+    eventually("the node reconnects", || probe(&node).is_ok());
+
+    etcd.put("#redlock:id", "0123456789abcdef").unwrap();
+    eventually("the node waits for DNS", || probe(&node).is_err_and(|error| is_without_fallback(&error)));
 }
 
 #[test]
