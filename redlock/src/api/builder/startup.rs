@@ -11,8 +11,9 @@ use crate::backend::fault::lack_of_descriptors;
 use crate::engine::fleet::start;
 use crate::engine::settings::Settings;
 use crate::env::Env;
-use crate::id::{Instant, MemoryStatus};
+use crate::id::{Instant, MemoryStatus, Ttl};
 use crate::node::{EnsembleNode, Identity, Node, NodeError};
+use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 
 /// The nodes that startup waits for.
 #[derive(Clone, Copy)]
@@ -49,19 +50,40 @@ impl LocksBuilder {
             self.log_warnings();
             self.probe(&mut started, &**env, settings, wanted).await?;
 
-            // A node without a marker must not end its quarantine while other clients still rely on
-            // the locks that it has lost. So it needs the `maxExpiration` that the markers store.
-            let Some(settings) = with_longer_max_ttl(settings, &started.nodes) else { return Ok(started) };
-            if settings.restart_guard && self.node_configs().any(|node| node.times_its_quarantine()) {
-                started = self.start_nodes(env, &settings)?;
-                self.probe(&mut started, &**env, &settings, wanted).await?;
+            let statuses: Vec<_> = started.nodes.iter().map(|node| node.memory_status()).collect();
+            let Some(stored) = settings.max_ttl_source.read(&statuses) else { return Ok(started) };
+            let with_stored = settings.clone().with_max_ttl(stored);
+
+            if self.must_start_again(settings, stored) {
+                started = self.start_nodes(env, &with_stored)?;
+                self.probe(&mut started, &**env, &with_stored, wanted).await?;
             }
 
-            for node in &started.nodes {
-                unguardable::refuse(&**node, &settings)?;
+            if stored > settings.max_ttl {
+                for node in &started.nodes {
+                    unguardable::refuse(&**node, &with_stored)?;
+                }
             }
             Ok(started)
         })
+    }
+
+    /// Whether nodes that were started with `settings` need the `maxExpiration` that the markers
+    /// store.
+    fn must_start_again(&self, settings: &Settings, stored: Ttl) -> bool {
+        if !settings.restart_guard {
+            return false;
+        }
+
+        // A node without a marker must not end its quarantine while other clients still rely on the
+        // locks that it has lost.
+        if stored > settings.max_ttl {
+            return self.node_configs().any(|node| node.times_its_quarantine());
+        }
+
+        // An only node must notice a switched proxy before the new server leaves its quarantine.
+        let is_only_node = matches!(self.nodes[..], [Source::Url(_) | Source::Config(_)]);
+        is_only_node && !settings.is_read_only && stored < settings.max_ttl.min(DEFAULT_MAX_TTL)
     }
 
     /// Creates the nodes, and does not wait for them.
@@ -138,14 +160,6 @@ impl LocksBuilder {
         started.statuses = Some(statuses);
         Ok(())
     }
-}
-
-/// The settings with the `maxExpiration` of the markers, if they ask for that one and it is longer.
-fn with_longer_max_ttl(settings: &Settings, nodes: &[Arc<dyn Node>]) -> Option<Settings> {
-    let statuses: Vec<_> = nodes.iter().map(|node| node.memory_status()).collect();
-    let stored = settings.max_ttl_source.read(&statuses)?;
-
-    (stored > settings.max_ttl).then(|| settings.clone().with_max_ttl(stored))
 }
 
 /// Reclassifies an error that was caused by running out of file descriptors, as can happen when

@@ -94,6 +94,21 @@ fn client_uses_neither_memcached_until_the_old_one_stops() {
 }
 
 #[test]
+#[ignore = "second tier: must notice the switch in time"]
+fn holder_stops_within_the_quarantine_that_it_has_read_from_the_server() {
+    let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let proxy = Proxy::before(old.address());
+    let stated = proxy.client("redis").ttl(SHORT_TTL / 4).max_ttl(SHORT_TTL / 2);
+    block_on(stated.clone().init()).unwrap();
+    let locks = block_on(stated.clone().max_ttl_from_nodes().build()).unwrap();
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+
+    proxy.switch_to(new.address());
+    let _second = block_on(block_on(stated.build()).unwrap().lock("job").acquire()).unwrap();
+    assert!(!guard.is_valid());
+}
+
+#[test]
 fn client_returns_to_the_old_server_when_the_proxy_does() {
     let [old, new] = [(); 2].map(|()| RedisServer::start().unwrap());
     let proxy = Proxy::before(old.address());
