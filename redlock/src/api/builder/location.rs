@@ -14,6 +14,9 @@ pub(super) const NO_VALUE: [&str; 4] = ["null", "undefined", "none", "nil"];
 /// and Japanese commas, and the joiners of Persian, Indian scripts and emoji.
 const NATIVE_MARKS: &str = "\u{3001}\u{ff0c}\u{200c}\u{200d}";
 
+/// Signs that decompose into ASCII, but that people type on purpose, as in `nº1` or `Acme™`.
+const DELIBERATE_SIGNS: [char; 4] = ['º', 'ª', '№', '™'];
+
 impl NodeConfig {
     /// Fails if a setting that decides where this node stores a lock is damaged.
     pub(crate) fn refuse_damaged_location(&self) -> Result<(), BuildError> {
@@ -53,9 +56,10 @@ fn describe_damage(setting: &str, text: &str) -> Option<String> {
 
 /// Describes the first character that was probably meant to be ASCII, or to be absent.
 fn wrong_character(setting: &str, text: &str) -> Option<String> {
+    let text = text.replace(DELIBERATE_SIGNS, "");
     if setting != "directory" {
         let is_native = |c| !is_stray_mark(c) && !is_full_width_alphanumeric(c);
-        return typos::look_alike(&without_native(text, is_native));
+        return typos::look_alike(&without_native(&text, is_native));
     }
 
     // A folder has its name before anybody keeps locks in it, and that may include full-width digits.
@@ -114,7 +118,8 @@ mod tests {
 
     #[test]
     fn other_scripts_may_have_their_signs() {
-        for text in ["第Ⅱ期", "注文①", "订单…", "площадь-м²"] {
+        for text in ["第Ⅱ期", "注文①", "订单…", "площадь-м²", "nº1", "1ª-fase", "№5", "Acme™"]
+        {
             for setting in ["prefix", "directory", "path"] {
                 assert_eq!(describe_damage(setting, text), None, "{setting} {text}");
             }
