@@ -6,7 +6,6 @@ pub mod conformance;
 pub mod deductions;
 pub mod faulty;
 pub mod lease;
-pub mod pure;
 mod real_env;
 pub mod session;
 mod tokio_env;

@@ -56,7 +56,7 @@ const FEATURES: &[Sample] = &[
     (&["LatePolls", "Tasks"], &[1993], 2, &["handed over to a caller that is a TTL late"]),
     // In the first seed, a gap of the full length would make calls fail.
     (&["Loops"], &[802], 1, &[]),
-    (&["WorkTokens", "Elect"], &[167], 1, &["a holder takes a work token", "a leader takes a work token"]),
+    (&["WorkTokens", "Elect"], &[20], 1, &["a holder takes a work token", "a leader takes a work token"]),
     (&["Deductions"], &[], 2, &["a validity shortened"]),
     (&["Steps"], &[], 2, &["a step of work"]),
     (&["StatedSteps"], &[], 2, &["a step abandoned"]),

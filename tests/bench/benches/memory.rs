@@ -1,36 +1,12 @@
-//! Regressions of the pure core, and of a whole cycle on the memory backend: no I/O, no other
-//! process.
+//! A whole cycle and a step on the memory backend: no I/O, no other process.
 //!
-//! `cargo bench -p redlock-quorum --features testing` says how each figure compares with the run
-//! before.
+//! `cargo bench -p redlock-bench` says how each figure compares with the run before.
 
-use std::hint::black_box;
 use std::time::Duration;
 
-use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
+use criterion::{Criterion, criterion_group, criterion_main};
 use futures::executor::block_on;
-use redlock::testing::pure;
-use redlock::{Locks, Quorum, Step};
-
-fn core(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("core");
-    type Course = fn(Quorum) -> bool;
-    let courses: [(&str, Course); 4] = [
-        ("granted round", pure::granted_round),
-        ("refused round", pure::refused_round),
-        ("settled claim", pure::settled_claim),
-        ("confirmed release", pure::confirmed_release),
-    ];
-    for nodes in [1, 3, 5, 7, 9] {
-        let Ok(quorum) = Quorum::majority(nodes) else { continue };
-        for (name, course) in courses {
-            group.bench_function(BenchmarkId::new(name, nodes), |bencher| {
-                bencher.iter(|| course(black_box(quorum)));
-            });
-        }
-    }
-    group.finish();
-}
+use redlock::{Locks, Step};
 
 fn memory(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("memory");
@@ -63,5 +39,5 @@ fn steps(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, core, memory, steps);
+criterion_group!(benches, memory, steps);
 criterion_main!(benches);
