@@ -5,8 +5,8 @@
 //! need no signal, and exit at the end of their input.
 //!
 //! The other readers of a pipeline are not spared. In `pg_dump | upload`, the upload would take the
-//! end of its input for the end of the data, and publish half a backup. A script's stdout may be data
-//! too, so its reader is spared only if it is a known logger, or also gets stderr.
+//! end of its input for the end of the data, and publish half a backup, also behind `2>&1`. So a
+//! reader is spared only if it is a known logger, or if a script has started it for its own stderr.
 
 use rustix::process::Signal;
 
@@ -34,16 +34,20 @@ pub(super) fn find(tree: &[Process], is_daemon: impl Fn(&Process) -> bool) -> Ve
     readers
 }
 
-/// The processes that read the stderr of a writer, with their children and the rest of their own
-/// pipelines.
+/// The processes that read the stderr of both a writer and their own script, with their children
+/// and the rest of their own pipelines.
 fn stderr_readers<'a>(
     tree: &'a [Process],
     writers: &[&Process],
     piped: &[(&'a Process, Pipe)],
 ) -> Vec<&'a Process> {
     let logs: Vec<_> = writers.iter().filter_map(|writer| writer.pipe(STDERR)).collect();
-    let mut readers: Vec<_> =
-        piped.iter().filter(|(_, input)| logs.contains(input)).map(|(process, _)| *process).collect();
+    let mut readers = Vec::new();
+    for &(process, input) in piped {
+        if logs.contains(&input) && is_stderr_of_script(tree, process, input) {
+            readers.push(process);
+        }
+    }
 
     let mut unvisited = readers.clone();
     while let Some(reader) = unvisited.pop() {
@@ -59,6 +63,11 @@ fn stderr_readers<'a>(
         }
     }
     readers
+}
+
+/// Whether the parent of a reader is a shell with this stderr, as after `exec > >(filter) 2>&1`.
+fn is_stderr_of_script(tree: &[Process], reader: &Process, input: Pipe) -> bool {
+    reader.parent_in(tree).is_some_and(|parent| parent.is_shell() && parent.pipe(STDERR) == Some(input))
 }
 
 fn is_shared_with_parent(tree: &[Process], process: &Process, pipe: Pipe) -> bool {
@@ -95,7 +104,8 @@ fn is_logger_of(writer: &Process, reader: &Process, input: Pipe) -> bool {
     }
 
     // During a step with a redirection, a shell may keep its own output in another descriptor.
-    writer.pipe(STDOUT) == Some(input) || (writer.is_shell() && writer.writes_to(input))
+    let is_output = writer.pipe(STDOUT) == Some(input) || writer.pipe(STDERR) == Some(input);
+    is_output || (writer.is_shell() && writer.writes_to(input))
 }
 
 fn is_logger(process: &Process) -> bool {

@@ -113,7 +113,7 @@ fn output_of_stopped_pipeline(rest: &str) -> String {
 #[test]
 #[cfg(linux_side)] // Only `/proc` shows the pipes.
 fn log_reader_outlives_the_trap_of_a_step() {
-    for rest in ["| tee log", "2>&1 | grep --line-buffered -v Terminated | cat"] {
+    for rest in ["| tee log", "2>/dev/null | tee log | tee copy"] {
         assert_eq!(output_of_stopped_pipeline(rest), "cleaned\n", "{rest}");
     }
 }
@@ -122,7 +122,7 @@ fn log_reader_outlives_the_trap_of_a_step() {
 #[cfg(linux_side)] // Only `/proc` tells the background jobs of a script from its steps.
 fn reader_of_data_is_stopped_before_its_input_ends() {
     let upload = "(read line; echo $line; cat >/dev/null; echo published)";
-    for rest in [format!("| {upload}"), format!("| tee copy | {upload}")] {
+    for rest in [format!("| {upload}"), format!("| tee copy | {upload}"), format!("2>&1 | {upload}")] {
         assert_eq!(output_of_stopped_pipeline(&rest), "", "{rest}");
     }
 }
