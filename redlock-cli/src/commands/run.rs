@@ -98,10 +98,10 @@ pub(crate) struct Args {
     /// number is seconds
     ///
     /// This makes a job run once when several machines start it within a few seconds. Unless --wait
-    /// is given, redlock does not wait for a holder, because it would then run the job again. It
-    /// does wait for the quarantine of restarted nodes. The maximum is maxExpiration (30 s by
-    /// default). ZooKeeper does not support this. With -s, only writers are kept out. For hours or
-    /// days, use --once-per.
+    /// is given, redlock does not wait for a holder, because it would then run the job again. Nor
+    /// does it wait for the quarantine of restarted nodes, which may have forgotten a holder. The
+    /// maximum is maxExpiration (30 s by default). ZooKeeper does not support this. With -s, only
+    /// writers are kept out. For hours or days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
     /// Start the command at most once per period, across all machines: 1h, 7d, up to 365d

@@ -1,5 +1,5 @@
-//! A job with `--once-per` or `--at-least`. Its scheduler will not start it again for hours, so it
-//! is skipped only if it runs, or has run, somewhere else.
+//! A job with `--once-per` or `--at-least`. Its scheduler will not start it again for hours, so a
+//! periodic one is skipped only if it runs, or has run, somewhere else.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::duration::readable;
 use crate::exit::CliError;
 
 /// Callers that wait out the same quarantine must try within a moment of each other, or a short
-/// `--at-least` would let several of them run.
+/// period would let several of them run.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The time that the nodes get for their admission, after their quarantine has ended.
@@ -26,7 +26,9 @@ impl Args {
     /// Whether the caller waits for everything but a holder: for a quarantine, and for a period that
     /// is about to end.
     fn is_patient(&self) -> bool {
-        self.is_scheduled() && !self.no_wait && self.wait.is_none()
+        // With `--at-least` alone, a quarantine may stand for the forgotten lock of this very run.
+        // Waiting for its end would repeat the job.
+        self.once_per.is_some() && !self.no_wait && self.wait.is_none()
     }
 
     /// Takes the lock unless somebody holds it. Unlike `try_acquire`, this reports a running period.

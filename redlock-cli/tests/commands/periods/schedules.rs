@@ -80,12 +80,17 @@ fn job_waits_out_the_quarantine_of_idle_nodes_and_runs_once() {
     fleet.iter().for_each(|server| server.restart().unwrap());
     finish(run(&["-n", "--once-per", "1h", "report"])).exits(69);
 
-    let jobs = [["--once-per", "1h", "report"], ["--at-least", "4s", "export"]];
-    let callers = jobs.map(|options| [(); 2].map(|()| Process::start(run(&options))));
-    for pair in callers {
-        let outputs = pair.map(|caller| caller.finish().stdout);
-        assert_eq!(outputs.concat(), "ran\n");
-    }
+    let callers = [(); 2].map(|()| Process::start(run(&["--once-per", "1h", "report"])));
+    assert_eq!(callers.map(|caller| caller.finish().stdout).concat(), "ran\n");
+}
+
+#[test]
+fn minimum_hold_time_does_not_repeat_a_job_that_the_nodes_have_forgotten() {
+    let fleet = fleet(1);
+    job(&fleet, &["--at-least", "30s"]).exits(7);
+
+    fleet.server(0).restart().unwrap();
+    job(&fleet, &["--at-least", "30s"]).exits(69);
 }
 
 #[test]
