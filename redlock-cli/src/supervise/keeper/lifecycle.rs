@@ -378,6 +378,11 @@ impl Lifecycle {
         self.must_finish && (has_died_of_a_stop || (self.stop_signal.is_some() && code != 0))
     }
 
+    /// Whether the command has exited with 0 before any request to stop.
+    pub(super) fn has_succeeded_by_itself(&self) -> bool {
+        self.exit_code == Some(0) && self.leftovers != Leftovers::Irrelevant
+    }
+
     /// Whether running processes need the lock. With `--close`, only the command itself does.
     pub(super) fn awaits_processes(&self) -> bool {
         self.exit_code.is_none() || !self.leaves_services

@@ -7,6 +7,9 @@
 //! The other readers of a pipeline are not spared. In `pg_dump | upload`, the upload would take the
 //! end of its input for the end of the data, and publish half a backup, also behind `2>&1`. So a
 //! reader is spared only if it is a known logger, or if a script has started it for its own stderr.
+//!
+//! After a script has succeeded, its output is complete. Any reader is then spared that only waits
+//! for a `sleep` or a daemon to close the pipe.
 
 use rustix::process::Signal;
 
@@ -32,6 +35,43 @@ pub(super) fn find(tree: &[Process], is_daemon: impl Fn(&Process) -> bool) -> Ve
     let mut readers = stderr_readers(tree, &writers, &piped);
     readers.extend(loggers(&writers, &piped));
     readers
+}
+
+/// The readers that have all the output of a finished script, with their children. Their input stays
+/// open only because processes that do no work have inherited it.
+pub(super) fn find_with_complete_input(
+    tree: &[Process],
+    is_work: impl Fn(&Process) -> bool,
+) -> Vec<&Process> {
+    let outputs: Vec<_> = tree.iter().map(|process| (process, process.output_pipes())).collect();
+    let inputs: Vec<_> = tree.iter().map(|process| (process, writers_to_stdin(process, &outputs))).collect();
+
+    let mut readers: Vec<&Process> = Vec::new();
+    loop {
+        let known = readers.len();
+        for (process, writers) in &inputs {
+            if readers.contains(process) {
+                continue;
+            }
+
+            // An older writer has not inherited the pipe, but feeds it, as in `setsid dump | upload`.
+            let is_idle = |writer: &Process| writer.is_younger_than(process) && !is_work(writer);
+            let is_complete = writers.iter().all(|writer| readers.contains(writer) || is_idle(writer));
+            let is_child = readers.iter().any(|reader| reader.pid == process.parent);
+            if is_child || (is_complete && !writers.is_empty()) {
+                readers.push(process);
+            }
+        }
+
+        if readers.len() == known {
+            return readers;
+        }
+    }
+}
+
+fn writers_to_stdin<'a>(reader: &Process, outputs: &[(&'a Process, Vec<Pipe>)]) -> Vec<&'a Process> {
+    let Some(input) = reader.pipe(STDIN) else { return Vec::new() };
+    outputs.iter().filter(|(_, pipes)| pipes.contains(&input)).map(|(writer, _)| *writer).collect()
 }
 
 /// The processes that read the stderr of both a writer and their own script, with their children

@@ -108,6 +108,10 @@ impl Supervisor<'_> {
     }
 
     fn terminate(&mut self, scope: Scope) {
+        if scope == Scope::Orphans && self.lifecycle.has_succeeded_by_itself() {
+            self.tree.record_readers_with_complete_input();
+        }
+
         let processes = match scope {
             Scope::Steps => return self.tree.terminate_steps(),
             Scope::LogReaders => self.tree.log_readers(),

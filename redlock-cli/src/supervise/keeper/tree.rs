@@ -177,6 +177,14 @@ impl Tree {
         }
     }
 
+    /// Counts the readers that only wait for the end of their input among those of a log. Call it
+    /// only if the command has succeeded, because its output may otherwise be truncated.
+    pub(super) fn record_readers_with_complete_input(&mut self) {
+        let tree = self.processes();
+        let readers = log_readers::find_with_complete_input(&tree, |process| self.is_work(process));
+        self.log_readers.extend(readers.into_iter().cloned());
+    }
+
     fn is_log_reader(&self, process: &Process) -> bool {
         self.log_readers.iter().any(|known| known.is(process))
     }

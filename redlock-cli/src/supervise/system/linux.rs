@@ -208,19 +208,20 @@ impl Process {
         file.file_type().is_fifo().then(|| (file.dev(), file.ino()))
     }
 
-    /// Whether it has this [pipe](Self::pipe) open, and only for writing.
-    pub(crate) fn writes_to(&self, pipe: (u64, u64)) -> bool {
-        let Ok(links) = fs::read_dir(format!("/proc/{}/fd", self.pid)) else { return false };
+    /// The [pipes](Self::pipe) that it has open only for writing.
+    pub(crate) fn output_pipes(&self) -> Vec<(u64, u64)> {
+        let Ok(links) = fs::read_dir(format!("/proc/{}/fd", self.pid)) else { return Vec::new() };
 
+        let mut pipes = Vec::new();
         for link in links.flatten() {
             // The permissions of the link are the mode of the open file.
             let is_write_only = link.metadata().is_ok_and(|link| link.mode() & 0o600 == 0o200);
             let descriptor = link.file_name().to_str().and_then(|name| name.parse().ok());
-            if is_write_only && descriptor.and_then(|descriptor| self.pipe(descriptor)) == Some(pipe) {
-                return true;
+            if is_write_only {
+                pipes.extend(descriptor.and_then(|descriptor| self.pipe(descriptor)));
             }
         }
-        false
+        pipes
     }
 
     /// Whether its stdin is `/dev/null`, opened only for reading as a shell does it. Container

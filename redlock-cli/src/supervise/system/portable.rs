@@ -92,8 +92,8 @@ impl Process {
         None
     }
 
-    pub(crate) fn writes_to(&self, _pipe: (u64, u64)) -> bool {
-        false
+    pub(crate) fn output_pipes(&self) -> Vec<(u64, u64)> {
+        Vec::new()
     }
 
     pub(crate) fn has_null_input(&self) -> bool {

@@ -72,6 +72,15 @@ impl Process {
         SHELLS.contains(&self.executable_name().as_str())
     }
 
+    pub(crate) fn writes_to(&self, pipe: (u64, u64)) -> bool {
+        self.output_pipes().contains(&pipe)
+    }
+
+    pub(crate) fn is_younger_than(&self, other: &Self) -> bool {
+        // The start time counts only clock ticks.
+        (self.start_time, self.pid) > (other.start_time, other.pid)
+    }
+
     pub(crate) fn parent_in<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
         all.iter().find(|process| process.pid == self.parent)
     }

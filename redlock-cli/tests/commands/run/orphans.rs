@@ -67,6 +67,8 @@ fn stopped_background_work_leaves_the_job_due() {
         (&["polite"], "(trap 'exit 0' TERM; sleep 1000 & wait) &"),
         #[cfg(linux_side)] // Only a subreaper finds an orphan in another group.
         (&["timeout"], "timeout 1000 sleep 1000 &"),
+        #[cfg(linux_side)] // The input is incomplete, although a daemon writes it.
+        (&["pipeline"], "setsid tail -f /dev/null | sort &"),
         #[cfg(linux_side)] // The other side refuses the option.
         (&["--foreground", "foreground"], "tail -f /dev/null &"),
     ];
@@ -93,12 +95,27 @@ fn script_that_waits_as_advised_finishes_its_background_work() {
 #[test]
 fn pause_of_a_killed_helper_keeps_the_success() {
     let sandbox = Sandbox::new();
-    let job = |script| sandbox.run(&[PERIODIC, &["a", "bash", "-c", script]].concat());
+    let job = |name: &str, script: &str| sandbox.run(&[PERIODIC, &[name, "bash", "-c", script]].concat());
     let helper = "while :; do sh -c 'touch began; exec sleep 1000'; done";
     let script = format!("({helper}) & trap \"kill $!\" EXIT; until [ -e began ]; do sleep 0.05; done");
 
-    finish(job(&script)).exits(0).reports("left processes running: sleep");
-    finish(job("true")).exits(1);
+    // The pause keeps the input of each reader open. `sort` prints only at the end of it.
+    let cases = [
+        ("plain", "true"),
+        #[cfg(linux_side)] // Only `/proc` shows the pipes.
+        ("tee", "exec > >(tee log) 2>&1"),
+        #[cfg(linux_side)]
+        ("filters", "exec > >(sort | cat)"),
+    ];
+
+    let started = cases.map(|(name, prelude)| {
+        let script = format!("mkdir {name}; cd {name}; {prelude}; {script}; echo done");
+        (name, Process::start(job(name, &script)))
+    });
+    for (name, process) in started {
+        process.finish().exits(0).prints("done").reports("left processes running: sleep");
+        finish(job(name, "true")).exits(1);
+    }
 }
 
 #[test]
@@ -129,9 +146,12 @@ fn signal_to_background_work_is_no_success() {
 fn stopped_daemon_keeps_the_success() {
     let sandbox = Sandbox::new();
     let job = |name, script| sandbox.run(&[PERIODIC, &[name, "bash", "-c", script]].concat());
-    // The second daemon keeps the log open, and with it `tee` running.
-    let cases =
-        [("a", "setsid -f tail -f /dev/null"), ("b", "exec > >(tee log) 2>&1; setsid -f tail -f /dev/null")];
+    // A daemon that keeps the log open also keeps its reader running.
+    let cases = [
+        ("a", "setsid -f tail -f /dev/null"),
+        ("b", "exec > >(tee log) 2>&1; setsid -f tail -f /dev/null"),
+        ("c", "exec > >(sort); setsid -f tail -f /dev/null"),
+    ];
 
     for (name, process) in cases.map(|(name, script)| (name, Process::start(job(name, script)))) {
         process.finish().exits(0).reports("left processes running: tail");
