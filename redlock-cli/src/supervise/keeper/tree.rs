@@ -93,8 +93,9 @@ impl Tree {
             return false;
         }
 
-        // timeout(1) leaves the group only so that it can signal its own command.
-        self.is_member(process) || (process.program == "timeout" && !self.is_daemon(process))
+        // timeout(1) and the jobs of `set -m` leave the group, but not the session. Only the group
+        // of a hidden process is known.
+        self.is_member(process) || (!process.is_hidden && !self.is_daemon(process))
     }
 
     fn is_daemon(&self, process: &Process) -> bool {

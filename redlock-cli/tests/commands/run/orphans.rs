@@ -67,6 +67,8 @@ fn stopped_background_work_leaves_the_job_due() {
         (&["polite"], "(trap 'exit 0' TERM; sleep 1000 & wait) &"),
         #[cfg(linux_side)] // Only a subreaper finds an orphan in another group.
         (&["timeout"], "timeout 1000 sleep 1000 &"),
+        #[cfg(linux_side)]
+        (&["job-control"], "set -m; tail -f /dev/null &"),
         #[cfg(linux_side)] // The input is incomplete, although a daemon writes it.
         (&["pipeline"], "setsid tail -f /dev/null | sort &"),
         #[cfg(linux_side)] // The other side refuses the option.
