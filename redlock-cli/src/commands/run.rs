@@ -139,8 +139,9 @@ pub(crate) struct Args {
     ///
     /// Requests that the command has already sent can finish in this time. It also applies if a
     /// signal or --max-time stops the command and it does not exit with 0, and if the command ends
-    /// while renewals are failing. Otherwise a command that exits releases the lock immediately. The
-    /// delay may exceed maxExpiration, and can last for minutes or hours.
+    /// while renewals are failing. So it does after an exit with 129, 130, 131, 137 or 143, which
+    /// includes leftover work that has to be stopped. Otherwise a command that exits releases the
+    /// lock immediately. The delay may exceed maxExpiration, and can last for minutes or hours.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means

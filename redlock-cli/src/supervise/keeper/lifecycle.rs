@@ -368,7 +368,7 @@ impl Lifecycle {
     }
 
     /// Whether a signal or `--max-time` has kept a job from succeeding. The signal may also have
-    /// gone to the command alone.
+    /// gone to the command alone, or to the work that it has left behind.
     pub(super) fn was_stopped(&self) -> bool {
         let code = self.command_exit_code();
         let is_code_of = |signal: Signal| code == exit::signal_code(signal.as_raw());

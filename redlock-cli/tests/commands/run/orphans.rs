@@ -84,6 +84,14 @@ fn stopped_background_work_leaves_the_job_due() {
 }
 
 #[test]
+fn stopped_background_work_delays_the_next_job() {
+    let sandbox = Sandbox::new();
+    let options = ["--grace", "1", "--takeover-delay", "20"];
+    finish(sandbox.run(&options).args(["a", "sh", "-c", "tail -f /dev/null &"])).exits(143);
+    assert!(!sandbox.is_free("a"));
+}
+
+#[test]
 fn script_that_waits_as_advised_finishes_its_background_work() {
     let sandbox = Sandbox::new();
     // A bare `wait` would hang on `tee`, and would hide the failure.
