@@ -36,6 +36,21 @@ pub(crate) fn is_executable(file: &Path) -> bool {
     file.is_file() && access(file, Access::EXEC_OK).is_ok()
 }
 
+/// Whether a file is a script, which `sh FILE` can run without the permission to execute it.
+pub(crate) fn is_script(file: &Path) -> bool {
+    // Opening a named pipe would block.
+    if !file.is_file() {
+        return false;
+    }
+    if file.extension().is_some_and(|extension| extension == "sh" || extension == "bash") {
+        return true;
+    }
+
+    let mut start = [0; 2];
+    let is_read = File::open(file).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+    is_read && start == *b"#!"
+}
+
 /// The program in the first line of a script, if it cannot be started. Behind `env`, that is the
 /// next word.
 fn missing_interpreter(file: &Path) -> Option<String> {

@@ -8,17 +8,15 @@ use std::path::Path;
 
 use redlock::LockName;
 
-use crate::executable::is_executable;
+use crate::executable::{is_executable, is_script};
 use crate::exit::CliError;
 use crate::log;
 
 /// Fails if a job with this name would probably not exclude its other runs.
 pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
     // A name that comes from `find` is spelled like its file, however odd that is.
-    let path = Path::new(OsStr::from_bytes(name.as_bytes()));
-    let is_data = path.exists() && !is_executable(path);
     if let Some(damage) = name.likely_mistake()
-        && !is_data
+        && !is_path_of_data(name)
     {
         return Err(CliError::Usage(format!(
             "{} {damage}, so this job would not exclude those with the intended name. Correcting it moves the \
@@ -31,7 +29,7 @@ pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
     // that path may lead nowhere. Never resolve the name as a path: that would move the lock, and
     // differ between machines.
     let is_relative = name.as_bytes().starts_with(b"./") || name.as_bytes().starts_with(b"../");
-    if is_relative && !is_data {
+    if is_relative && !is_path_of_data(name) {
         return Err(CliError::Usage(format!(
             "{} is the relative path of a program or of a missing file, but names are compared as text, so this \
              job would not exclude one that spells the path differently. Use a fixed name or an absolute path. \
@@ -41,6 +39,11 @@ pub(crate) fn validate(name: &LockName) -> Result<(), CliError> {
     }
 
     Ok(())
+}
+
+fn is_path_of_data(name: &LockName) -> bool {
+    let path = Path::new(OsStr::from_bytes(name.as_bytes()));
+    path.exists() && !is_executable(path) && !is_script(path)
 }
 
 /// For subcommands that accept every name, because a program can hold a lock with any.

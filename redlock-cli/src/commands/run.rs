@@ -184,8 +184,8 @@ pub(crate) struct Args {
     /// The name of the lock
     ///
     /// Names are compared as text. Unless a name is the path of an existing file that is no
-    /// program, it must not begin with ./ or ../, or have a line break, surrounding white space or
-    /// quotes, full-width letters, or a variable that was not expanded.
+    /// program or script, it must not begin with ./ or ../, or have a line break, surrounding white
+    /// space or quotes, full-width letters, or a variable that was not expanded.
     #[arg(value_name = "NAME")]
     name: OsString,
     /// The command and its arguments

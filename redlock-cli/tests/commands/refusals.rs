@@ -246,6 +246,10 @@ fn paths_of_data_and_fixed_names_are_used_as_they_are_written() {
         assert_eq!((ran.stdout, ran.stderr), (format!("{name}\n"), String::new()));
     }
 
-    // Only a job is refused for the relative path of a program.
+    // Only a job is refused for the relative path of a program, which need not be executable.
+    for (script, text) in [("./export", "#!/bin/sh"), ("./export.sh", "")] {
+        sandbox.write(script, text);
+        finish(sandbox.run(&[script, "true"])).exits(64).reports("the relative path of a program");
+    }
     finish(sandbox.redlock("status", &["./backup"])).exits(0);
 }
