@@ -13,6 +13,7 @@
 //! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off.
 //! The kernel still lists it among the children of its parent.
 
+use std::io::Read as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, OnceLock};
@@ -26,6 +27,8 @@ use super::signals::SignalSet;
 use crate::mounts;
 
 const NULL_DEVICE: &str = "/dev/null";
+/// More than the length of any `stat` file, which has 52 fields of at most 64 bytes.
+const MAX_STAT_LENGTH: u16 = 4096;
 
 /// This very program, even if its file has been replaced since it started.
 pub(crate) fn own_executable() -> io::Result<PathBuf> {
@@ -311,7 +314,12 @@ fn read(entry: impl fmt::Display) -> Option<Process> {
 }
 
 fn read_as_shown(entry: impl fmt::Display) -> Option<Process> {
-    let stat = fs::read(format!("/proc/{entry}/stat")).ok()?;
+    // A search reads this file of every process. It reports a size of 0, so `fs::read` would need
+    // several system calls to grow its buffer.
+    let file = fs::File::open(format!("/proc/{entry}/stat")).ok()?;
+    let mut stat = Vec::with_capacity(MAX_STAT_LENGTH.into());
+    file.take(MAX_STAT_LENGTH.into()).read_to_end(&mut stat).ok()?;
+
     parse(&String::from_utf8_lossy(&stat))
 }
 
