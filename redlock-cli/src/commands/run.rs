@@ -109,8 +109,8 @@ pub(crate) struct Args {
     /// The period may equal the schedule, because a caller that is slightly early waits until the
     /// job is due: for up to a tenth of the period, 2 minutes and --wait, or 1 s with -n. If a run
     /// can start later than that, as a retry can, choose a shorter period, or the next run is
-    /// skipped. A daily job in a zone with daylight saving needs 23h. Only --wait waits for a holder.
-    /// Without it and -n, redlock waits for the quarantine of restarted nodes.
+    /// skipped. A daily job in a zone with daylight saving needs 23h. Only --wait waits for a
+    /// holder. Without it and -n, redlock waits for the quarantine of restarted nodes.
     ///
     /// A skipped run exits as with -n, and -v shows who ran the job and when it is due. A failed
     /// command still consumes its period, unless you pass --retry-failed or run `redlock reset`. A

@@ -37,8 +37,8 @@ pub(super) fn find(tree: &[Process], is_daemon: impl Fn(&Process) -> bool) -> Ve
     readers
 }
 
-/// The readers that have all the output of a finished script, with their children. Their input stays
-/// open only because processes that do no work have inherited it.
+/// The readers that have all the output of a finished script, with their children. Their input
+/// stays open only because processes that do no work have inherited it.
 pub(super) fn find_with_complete_input(
     tree: &[Process],
     is_work: impl Fn(&Process) -> bool,
@@ -54,7 +54,7 @@ pub(super) fn find_with_complete_input(
                 continue;
             }
 
-            // An older writer has not inherited the pipe, but feeds it, as in `setsid dump | upload`.
+            // An older writer feeds the pipe on purpose, as in `setsid dump | upload`.
             let is_idle = |writer: &Process| writer.is_younger_than(process) && !is_work(writer);
             let is_complete = writers.iter().all(|writer| readers.contains(writer) || is_idle(writer));
             let is_child = readers.iter().any(|reader| reader.pid == process.parent);
