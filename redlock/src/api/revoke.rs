@@ -72,8 +72,9 @@ pub enum RevokeError {
         remaining: Duration,
     },
     /// The lock was revoked, but cannot be freed early, because nothing shows how long its holder may
-    /// rely on it. That needs a store without the restart guard, and a holder or an earlier revoker of
-    /// version 0.3, or a holder without fencing on Redis or memcached.
+    /// rely on it. That needs a holder or an earlier revoker of version 0.3, or a holder without
+    /// fencing on Redis or memcached. It then happens on etcd, in a directory, without the restart
+    /// guard, or if all nodes were in quarantine when the lock was revoked.
     #[error(
         "{name} was revoked, but stays taken for another {}, because the nodes do not show how long its holder \
          may rely on the lock; wait, or stop that holder and delete the lock from every node (docs/internals/formats.md names its key)",

@@ -106,12 +106,13 @@ impl Revoker<'_> {
         let read_time = now.saturating_since(self.started);
         let snapshot = view.snapshot();
         let max_validity = force::max_validity(&snapshot, owner, read_time, driver.drift);
+        let stored_validity = force::validity_to_store(&snapshot, owner, max_validity);
         let least_time = snapshot.keys_of(owner).filter_map(|key| key.remaining).min().unwrap_or_default();
 
         Ok(Target {
             revocation: Revocation::new(token, driver.nodes().len(), now),
             mode: if is_reader { LockMode::Shared } else { LockMode::Exclusive },
-            description: self.describe_tombstone(&holding, max_validity, least_time),
+            description: self.describe_tombstone(&holding, stored_validity, least_time),
             holding,
             max_validity,
             countdown: None,

@@ -8,11 +8,15 @@
 
 use std::time::Duration;
 
+use crate::id::Ttl;
 use crate::protocol::DriftFactor;
 
 /// The error in a key's remaining time. One request reaches the nodes at different times, and so
 /// does a read. Stores that count whole seconds add up to three.
 pub(crate) const MAX_SKEW: Duration = Duration::from_secs(4);
+
+/// The validity on a tombstone if nothing shows its owner's. No validity is longer.
+pub(crate) const UNKNOWN_VALIDITY: Duration = Ttl::MAX;
 
 /// The reason why a key may outlast its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +70,11 @@ impl Stamp {
     /// Whether a revoker has found that the owner's validity was over.
     pub(crate) fn proves_end(&self) -> bool {
         self.kind == StampKind::Revoked && self.max_validity.is_zero()
+    }
+
+    /// Whether a revoker has found that the markers say nothing about the owner's validity.
+    pub(crate) fn has_unknown_validity(&self) -> bool {
+        self.kind == StampKind::Revoked && self.max_validity == UNKNOWN_VALIDITY
     }
 }
 

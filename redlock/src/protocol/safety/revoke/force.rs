@@ -10,11 +10,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{CONFIRMATIONS, Revocation};
-use crate::id::{Incarnation, Instant, OwnerId, Ttl};
+use crate::id::{Incarnation, Instant, MemoryStatus, OwnerId, Ttl};
 use crate::protections::Protections;
 use crate::protocol::DriftFactor;
 use crate::protocol::safety::long_keys::is_long;
 use crate::protocol::safety::query::{Content, Key, NodeReply, Snapshot};
+use crate::protocol::safety::stamp::UNKNOWN_VALIDITY;
 use crate::protocol::safety::validation::Rejection;
 
 /// The tombstones that earlier revocations have left, each once, and whether each is a reader's.
@@ -59,9 +60,11 @@ pub(crate) fn max_validity(
 ) -> Option<Duration> {
     let stamps = || snapshot.keys_of(owner).filter_map(|key| key.stamp);
     let Some(longest) = stamps().map(|stamp| stamp.max_validity).max() else {
-        let markers = snapshot.nodes.iter().filter_map(|node| node.status.marker());
-        return markers.map(|marker| marker.node_set.max_ttl).max();
+        return max_ttl_in_force(snapshot);
     };
+    if stamps().any(|stamp| stamp.has_unknown_validity()) {
+        return None;
+    }
 
     // Allow for the read, so that the nodes had all been silent for that long at the same instant.
     // The owner may have renewed between a revoker's read and its tombstone.
@@ -72,6 +75,37 @@ pub(crate) fn max_validity(
 
     let has_ended = old >= snapshot.witnesses || stamps().any(|stamp| stamp.proves_end());
     Some(if has_ended { Duration::ZERO } else { longest })
+}
+
+/// The `maxExpiration` that binds holders with the restart guard. A marker in quarantine does not
+/// show it: the revoker may just have written that marker, to a node that was used without one.
+fn max_ttl_in_force(snapshot: &Snapshot) -> Option<Duration> {
+    let accepted = snapshot.nodes.iter().filter(|node| node.rejection.is_none());
+    accepted.filter_map(|node| node.status.admitted()).map(|node_set| node_set.max_ttl).max()
+}
+
+/// The validity for the stamp of the owner's tombstones, given its [`max_validity`]. `None` if they
+/// get no stamp.
+pub(crate) fn validity_to_store(
+    snapshot: &Snapshot,
+    owner: OwnerId,
+    max_validity: Option<Duration>,
+) -> Option<Duration> {
+    if snapshot.keys_of(owner).any(|key| key.stamp.is_some()) {
+        return Some(max_validity.unwrap_or(UNKNOWN_VALIDITY));
+    }
+
+    // The value of a marker is never stored, because it does not bind an owner without the restart
+    // guard. A revoker with that owner's settings would take it for the owner's own.
+    if snapshot.nodes.iter().any(|node| node.status.admitted().is_some()) {
+        return None;
+    }
+
+    // These nodes will be admitted after the owner got the lock. Keep a later revoker from trusting
+    // their markers then.
+    let awaits_admission =
+        |node: &NodeReply| matches!(node.status, MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_));
+    snapshot.nodes.iter().any(awaits_admission).then_some(UNKNOWN_VALIDITY)
 }
 
 /// The wait for the end of one revoked owner's validity.

@@ -210,9 +210,38 @@ fn permit_and_leadership_are_freed() {
     assert!(world.within(SECOND, operator.locks.election("e").try_campaign()).unwrap().is_some());
 }
 
-/// Lets two nodes each miss the release of another holder.
-fn leave_two_keys(world: &World) {
-    for (node, byte) in [(0, 1), (1, 2)] {
+#[test]
+fn markers_that_are_newer_than_a_key_never_bound_its_validity() {
+    let world = World::fresh(3);
+    let operator = world.client();
+    leave_keys(&world, &[1, 1, 1]);
+
+    for is_admitted in [false, true] {
+        assert_eq!(world.marker(0).unwrap().floor.is_some(), is_admitted);
+        let result = world.within(ONE_WAIT, operator.locks.force_revoke("a"));
+        assert!(matches!(result, Err(RevokeError::UnknownValidity { .. })), "{result:?}");
+        world.sim.advance(2 * MAX_TTL);
+    }
+    assert_eq!(world.holders("a"), 3);
+}
+
+#[test]
+fn tombstone_does_not_pass_a_marker_off_as_the_holders_validity() {
+    let world = World::with_max_ttl(3, MAX_TTL);
+    let operator = world.client();
+    leave_keys(&world, &[1, 1, 1]);
+    assert!(matches!(world.within(SECOND, operator.locks.revoke("a")), Err(RevokeError::TooLong { .. })));
+
+    let view = world.within(SECOND, operator.locks.look("a")).unwrap();
+    let mut descriptions =
+        view.nodes.iter().flat_map(|node| &node.answer).flat_map(|reply| &reply.description);
+    assert!(!descriptions.next().unwrap().as_str().contains("#revoked"));
+    assert!(force(&world, &operator, ONE_WAIT));
+}
+
+/// Gives the first nodes a long key without a stamp, each of the owner with this number.
+fn leave_keys(world: &World, owners: &[u8]) {
+    for (node, &byte) in owners.iter().enumerate() {
         let owner = redlock::OwnerToken::from_bytes([byte; 20]);
         let name = redlock::LockName::new("a").unwrap();
         let mut request = ExtendRequest::new(name, owner, Ttl::new(HOUR).unwrap(), world.sim.now());
@@ -220,14 +249,14 @@ fn leave_two_keys(world: &World) {
         let reply = world.sim.block_on(Arc::clone(&world.nodes[node]).extend(request)).unwrap();
         assert!(matches!(reply, Reply::Granted(_)));
     }
-    assert_eq!(world.holders("a"), 2);
+    assert_eq!(world.holders("a"), owners.len());
 }
 
 #[test]
 fn long_keys_without_a_quorum_are_removed_after_the_whole_wait() {
     let world = World::new(3);
     let operator = world.client();
-    leave_two_keys(&world);
+    leave_keys(&world, &[1, 2]);
 
     let began = world.sim.now();
     assert!(!force(&world, &operator, ONE_WAIT));
@@ -239,7 +268,7 @@ fn long_keys_without_a_quorum_are_removed_after_the_whole_wait() {
 fn long_key_on_a_node_that_misses_the_last_read_is_unconfirmed() {
     let world = World::new(3);
     let operator = world.client();
-    leave_two_keys(&world);
+    leave_keys(&world, &[1, 2]);
 
     let outage = world.sim.sleep(20 * SECOND).map(|()| operator.links[0].set(Fault::refuse()));
     let (result, ()) = world.within(ONE_WAIT, join(operator.locks.force_revoke("a"), outage));
