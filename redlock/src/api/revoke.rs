@@ -89,7 +89,8 @@ pub enum RevokeError {
     },
     /// The nodes do not show the given fencing token for the holder. Nothing was changed.
     #[error(
-        "{name} was not revoked, because the nodes show another fencing token for it, or none: it is {holder}"
+        "{name} was not revoked, because the nodes show another fencing token for it, or none: it is {holder}{}",
+        usable_token(holder)
     )]
     #[non_exhaustive]
     OtherHolder {
@@ -114,6 +115,12 @@ impl RevokeError {
             Failure::OtherHolder(holder) => Self::OtherHolder { name, holder },
         }
     }
+}
+
+/// Names the token that revokes this holder, unless its description has the whole command.
+fn usable_token(holder: &Holding) -> String {
+    let token = holder.identifying_token().filter(|_| holder.stuck.is_none());
+    token.map(|token| format!("; to revoke that holder, pass the token {token}")).unwrap_or_default()
 }
 
 fn causes(nodes: &[NodeError]) -> String {

@@ -38,6 +38,7 @@ fn busy(left: [Option<u64>; 3], holder: Option<Option<u64>>) -> AcquireError {
         is_own: false,
         stuck: None,
         tokens: 1,
+        may_have_more_tokens: false,
         counters: Box::default(),
         is_on_all_nodes: false,
     };

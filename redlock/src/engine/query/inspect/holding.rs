@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::engine::hold::description::stamp_of;
 use crate::engine::hold::holder::Holder;
 use crate::engine::hold::lease::HoldHandle;
+use crate::engine::settings::DEFAULT_HANDOFF;
 use crate::id::{FencingToken, LockName};
 use crate::node::{Inspection, OwnerId};
 use crate::protocol::safety::long_keys::outlasts;
@@ -94,6 +95,8 @@ pub struct Holding {
     pub(crate) stuck: Option<LockName>,
     /// How many fencing tokens belong to the holder, up to a node's counter.
     pub(crate) tokens: u64,
+    /// Whether the holder may have reserved more `tokens` for handoffs, which only a stamp shows.
+    pub(crate) may_have_more_tokens: bool,
     /// The greatest counters beside the holder's keys. They differ, because a node outside the
     /// holder's own quorum has drawn another number.
     pub(crate) counters: Box<[u64]>,
@@ -141,6 +144,7 @@ impl Holding {
 
         // Without fencing, Redis and memcached store no description, and the counter is another owner's.
         let tokens = newest.map_or(u64::from(holder.is_some()), |(stamp, _)| stamp.tokens);
+        let may_have_more_tokens = newest.is_none() && holder.is_some();
 
         let holder = holder.filter(|holder| *holder != Holder::default());
         let since = holder.as_ref().and_then(|holder| holder.since);
@@ -161,6 +165,7 @@ impl Holding {
             is_own: false,
             stuck: is_stuck.then(|| view.name.clone()),
             tokens,
+            may_have_more_tokens,
             counters: counters.into(),
             is_on_all_nodes: votes == view.quorum.nodes(),
         }
@@ -177,7 +182,13 @@ impl Holding {
     /// Whether this is the holder's fencing token, or one that a node has drawn in its place.
     pub(crate) fn has_token(&self, token: FencingToken) -> bool {
         let mut distances = self.counters.iter().filter_map(|counter| counter.checked_sub(token.get()));
-        distances.any(|distance| distance < self.tokens)
+        distances.any(|distance| distance < self.tokens || self.is_first_of_default_span(distance))
+    }
+
+    /// Whether a token this far below the counter is the first one of a holder with the default
+    /// `handoff`. Those in between are refused: with a lower setting, earlier holders have had them.
+    fn is_first_of_default_span(&self, distance: u64) -> bool {
+        self.may_have_more_tokens && distance == u64::from(DEFAULT_HANDOFF)
     }
 
     /// The client that has acquired the lock, even if it was revoked since.
@@ -212,6 +223,7 @@ impl Holding {
             is_own: true,
             stuck: None,
             tokens: 1,
+            may_have_more_tokens: false,
             counters: Box::default(),
             is_on_all_nodes: false,
         }

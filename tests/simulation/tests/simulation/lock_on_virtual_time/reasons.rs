@@ -160,6 +160,22 @@ fn advised_token_matches_although_the_nodes_have_drawn_different_ones() {
 }
 
 #[test]
+fn ordinary_holder_is_revoked_by_its_own_token() {
+    let world = World::new(3);
+    let [holder, operator] = [(); 2].map(|()| world.client());
+    let guard = world.acquire(&holder, "a", SECOND);
+    let own = guard.fencing_token().unwrap();
+    let force = |token| world.within(2 * SECOND, operator.locks.force_revoke_token("a", token));
+
+    let counter = look(&world, &operator).token.unwrap();
+    for other in [own.get() - 1, own.get() + 1] {
+        let error = force(FencingToken::new(other).unwrap()).unwrap_err().to_string();
+        assert!(error.ends_with(&format!("pass the token {counter}")), "{error}");
+    }
+    assert!(force(own).unwrap().is_some() && !guard.is_valid());
+}
+
+#[test]
 fn token_of_an_earlier_holder_revokes_nobody() {
     let world = World::new(3);
     let [first, second, operator] = [(); 3].map(|()| world.client());
