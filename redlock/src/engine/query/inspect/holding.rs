@@ -21,7 +21,8 @@ const SILENCE_MARGIN: Duration = Duration::from_secs(1);
 ///
 /// A holder of version 0.3 always counts as [`Live`](HoldReason::Live) until it is revoked. So does
 /// one without fencing on Redis or memcached, and a dead one whose lock lasts for at most
-/// 30 s and `max_ttl`.
+/// 30 s and `max_ttl`. While a lock has time left from a long step that the holder no longer needs,
+/// the time since the last renewal compares the holder's wall clock with ours.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HoldReason {
@@ -245,11 +246,17 @@ fn most_frequent_holder(replies: &[&Inspection]) -> Option<Holder> {
     all.iter().max_by_key(|&one| all.iter().filter(|&other| other == one).count()).cloned()
 }
 
+/// The time since a node's latest grant, for display. If an earlier request has left the key more
+/// time than the latest one asked for, only the wall clocks show it.
+fn shown_age(stamp: Stamp, remaining: Duration) -> Duration {
+    if outlasts(Some(remaining), stamp.key_time) { stamp.wall_age } else { stamp.age(remaining) }
+}
+
 /// The stamp of the latest grant on any node, and its age.
 fn newest_stamp(replies: &[&Inspection], at: u64) -> Option<(Stamp, Duration)> {
     let with_age = |reply: &&Inspection| {
         let stamp = stamp_of(reply.description.as_ref()?, at)?;
-        Some((stamp, stamp.age(reply.remaining?)))
+        Some((stamp, shown_age(stamp, reply.remaining?)))
     };
 
     // No stamp follows that of an abandoned step, whatever the rounding of the ages.

@@ -47,10 +47,16 @@ fn client_of_monotonic_nodes(world: &World) -> Locks {
 
 #[test]
 fn holder_in_a_long_step_is_live_until_it_stops_renewing() {
+    [false, true].into_iter().for_each(assert_live_until_cut_off);
+}
+
+fn assert_live_until_cut_off(is_cancelled: bool) {
     let world = World::new(3);
     let [holder, operator] = [(); 2].map(|()| world.client());
     let guard = world.acquire(&holder, "a", 10 * SECOND);
-    let _step = world.within(SECOND, guard.long_step(HOUR)).unwrap();
+    holder.meets(&Fault::delay(MS, 10 * MS));
+    let step = world.run_for(if is_cancelled { 5 * MS } else { SECOND }, guard.long_step(HOUR));
+    assert_eq!(step.is_none(), is_cancelled);
 
     for _ in 0..100 {
         world.sim.advance(SECOND);
