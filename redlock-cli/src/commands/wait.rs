@@ -41,7 +41,8 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 ///
 /// At the end it copies the records of --once-per to each node that lacks them, and removes the
 /// keys of releases that a node has missed. It also waits while one more restart could free a lock
-/// that outlasts maxExpiration, as with a long --takeover-delay.
+/// that outlasts maxExpiration, as with a long --takeover-delay. It cannot find such keys and locks
+/// on memcached; `redlock revoke --force` removes the keys there.
 ///
 /// If two host names resolve to the same server, the command waits up to a minute for that to
 /// change, because one may be stale after a restart.

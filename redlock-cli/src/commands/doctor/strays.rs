@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use super::codes;
 use crate::permits::readable_name;
 
-const ADVICE: &str = "run `redlock wait`, which removes such keys. The next use of each lock does so too";
+const ADVICE: &str = "run `redlock wait`, which removes such keys";
 
 /// A search in the background, which ends when this is dropped.
 pub(super) struct Search(JoinSet<Vec<Finding>>);

@@ -187,7 +187,8 @@ impl Holding {
     }
 
     /// Whether a token this far below the counter is the first one of a holder with the default
-    /// `handoff`. Those in between are refused: with a lower setting, earlier holders have had them.
+    /// `handoff`. Those in between are refused: with a lower setting, earlier holders have had
+    /// them.
     fn is_first_of_default_span(&self, distance: u64) -> bool {
         self.may_have_more_tokens && distance == u64::from(DEFAULT_HANDOFF)
     }
