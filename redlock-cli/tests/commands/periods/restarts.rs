@@ -124,6 +124,14 @@ fn job_on_several_redis_needs_scan() {
 }
 
 #[test]
+fn job_on_several_redis_is_refused_if_scan_is_renamed() {
+    let options = RedisServer::options().args(["--rename-command", "SCAN", ""]);
+    let fleet = admitted(RedisFleet::start_with(3, &options).unwrap());
+
+    call(&fleet, JOB).exits(78).reports("the server lacks the command SCAN");
+}
+
+#[test]
 fn jobs_that_start_together_each_need_scan() {
     let fleet = fleet(3);
     set_scan(&fleet, false);

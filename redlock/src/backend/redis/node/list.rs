@@ -13,7 +13,7 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::server_info::is_at_least;
 use crate::backend::redis::config::{RedisConfig, acl};
-use crate::backend::redis::session::preflight::{self, OptionalCommand};
+use crate::backend::redis::session::preflight::{self, May, OptionalCommand};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
@@ -36,20 +36,21 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
     Box::pin(async move {
         let session = node.session()?;
 
-        if is_scan_denied(&node, &session, listed).await {
-            let failure = Fault::not_applied(NodeErrorKind::Denied, "the user may not run SCAN");
-            return Err(
-                with_scan_hint(failure.with_cause(Cause::NoPermission), listed).to_error(&node.state.address)
-            );
+        if let Some(refusal) = expected_refusal(&node, &session, listed).await {
+            return Err(with_scan_hint(refusal, listed).to_error(&node.state.address));
         }
         page(node, session, listed, Value::from("0")).await
     })
 }
 
-/// Whether the ACL certainly forbids `SCAN`. Asking first keeps a refusal out of the `ACL LOG`.
-async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> bool {
+/// The reason why the server would certainly refuse `SCAN`. Asking first keeps a refusal out of the
+/// `ACL LOG`.
+///
+/// The check before a periodic job sees only the refusals of the first round trip, so this test must
+/// find every kind.
+async fn expected_refusal(node: &RedisNode, session: &Session, listed: Listed) -> Option<Fault> {
     if !can_test_permissions(session) {
-        return false;
+        return None;
     }
 
     // Periods are listed without an operator's request, and maybe long after the last test. The
@@ -57,13 +58,23 @@ async fn is_scan_denied(node: &RedisNode, session: &Session, listed: Listed) -> 
     let trusts_last_test =
         matches!(listed, Listed::Locks) || OptionalCommand::Scan.is_expected(&node.state.config);
     if trusts_last_test && session.may_scan.load(Ordering::Relaxed) {
-        return false;
+        return None;
     }
 
     // Never wait for another caller's test, because its future may not be polled meanwhile.
-    let is_denied = preflight::is_denied(&node.state, session, OptionalCommand::Scan.words()).await;
-    session.may_scan.store(!is_denied, Ordering::Relaxed);
-    is_denied
+    let refusal = match preflight::may_run(&node.state, session, OptionalCommand::Scan.words()).await {
+        Some(May::Yes) | None => None,
+        Some(May::No) => Some(
+            Fault::not_applied(NodeErrorKind::Denied, "the user may not run SCAN")
+                .with_cause(Cause::NoPermission),
+        ),
+        Some(May::NoSuchCommand) => Some(Fault::not_applied(
+            NodeErrorKind::Unsupported,
+            "the server lacks the command SCAN; remove its rename-command line",
+        )),
+    };
+    session.may_scan.store(refusal.is_none(), Ordering::Relaxed);
+    refusal
 }
 
 /// Whether only an attempt can show if the user may list keys.

@@ -52,7 +52,7 @@ async fn diagnose(state: &SentinelState, locks: LockDurations) -> Vec<Finding> {
 
 async fn request_acks(state: &SentinelState, session: &Session) {
     let command = [vec!["WAIT".into()], acks::wait_arguments()].concat();
-    if preflight::is_denied(&state.node, session, command).await {
+    if preflight::may_run(&state.node, session, command).await == Some(preflight::May::No) {
         return acks::give_up(state, Risk::WaitDenied);
     }
 

@@ -32,7 +32,7 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::node::{ClockReading, Code, Examination};
 use check::CheckResult;
-pub(crate) use check::{Checked, SCRIPT};
+pub(crate) use check::{Checked, May, SCRIPT};
 use default_user::{
     DefaultUser, DefaultUserReadings, default_user, default_user_affects_access, examine_default_user,
 };
@@ -65,7 +65,7 @@ fn optional_commands() -> Vec<Vec<Value>> {
 
 /// Whether the result for the [`optional_commands`] shows that the user may run `SCAN`.
 pub(crate) fn allows_scan(permissions: &Checked) -> bool {
-    OptionalCommand::Scan.answer_in(permissions.may.as_deref()) == Some(check::May::Yes)
+    OptionalCommand::Scan.answer_in(permissions.may.as_deref()) == Some(May::Yes)
 }
 
 /// Checks which of the optional commands the user may run, for a [`Preview`]. This does not load a
@@ -194,7 +194,7 @@ impl Readings {
         let missing = permissions::missing(&needed, &checked);
         let unknown = permissions::unknown(&needed, &checked);
         let may_track = checked.may().and_then(|may| may.get(needed.len()));
-        let must_poll = may_track == Some(&check::May::No);
+        let must_poll = may_track == Some(&May::No);
         let refusal = match checked {
             CheckResult::ScriptReply(checked) => checked.refusal,
             CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
@@ -295,11 +295,12 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
     Ok(examination)
 }
 
-/// Whether the ACL certainly forbids this command. The test leaves no entry in the `ACL LOG`.
-pub(crate) async fn is_denied(state: &NodeState, session: &Session, command: Vec<Value>) -> bool {
+/// Whether the user may run this command, or `None` if that is unknown. The test leaves no entry in
+/// the `ACL LOG`.
+pub(crate) async fn may_run(state: &NodeState, session: &Session, command: Vec<Value>) -> Option<May> {
     let key = permissions::main_key(&state.config);
-    let checked = check::check(&session.connection, &session.server, key, vec![command]).await;
-    checked.is_ok_and(|checked| checked.may() == Some(&[check::May::No]))
+    let checked = check::check(&session.connection, &session.server, key, vec![command]).await.ok()?;
+    checked.may()?.first().copied()
 }
 
 /// Reads a setting that is not a secret, if the ACL permits that. It leaves no entry in the

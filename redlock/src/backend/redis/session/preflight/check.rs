@@ -33,7 +33,7 @@ const MAX_WORDS: usize = 10;
 
 /// Whether we may run a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum May {
+pub(crate) enum May {
     /// The ACL allows it.
     Yes,
     /// The ACL denies it.
