@@ -24,12 +24,10 @@ impl InnerSteps {
         self.last_ended = self.last_ended.max(ended.min(stated_end));
     }
 
-    /// The time until which they defer a cancellation. The keys of the outer hold do not cover a
-    /// step that outlasts its validity, so such a step gets no more time than a clean-up.
+    /// The time until which they defer the end of a grace. That never reaches into the stop margin,
+    /// because the work keeps sending requests, also outside of these steps.
     pub(super) fn defer_until(&self, validity: Validity) -> Instant {
-        let limit = validity.until.saturating_sub(validity.stop_margin / 4);
-        let within_validity = |end: Instant| if end < validity.until { end } else { limit };
-
-        self.ends.iter().copied().map(within_validity).fold(within_validity(self.last_ended), Instant::max)
+        let latest_end = self.ends.iter().copied().fold(self.last_ended, Instant::max);
+        latest_end.min(validity.margin_begins())
     }
 }

@@ -14,7 +14,7 @@ use crate::simulation::scene::{Hold, Phase, Scene, Step};
 /// A timer that is due may fire just after a tick.
 const ROUNDING: Duration = Duration::from_millis(1);
 
-/// Only a loss cancels a step that keeps to its time, also on an inner lock. Other work is cancelled only at its margin,
+/// Only a loss cancels a step that keeps to its time. Other work is cancelled only at its margin,
 /// or when a leader has used up the grace that follows its last step.
 pub(super) fn true_cancellation(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Cancelled { hold } = event else { return Ok(()) };
@@ -38,16 +38,11 @@ pub(super) fn true_cancellation(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// A step on an inner lock may use all of the outer validity. One that outlasts it must leave a
-/// quarter of the margin.
+/// A step on an inner lock may go on until the outer margin.
 fn inner_step_defers_until(scene: &Scene, outer: &Hold) -> Instant {
     let Some(step) = outer.inner_steps.running() else { return Instant::default() };
 
-    let valid_until = outer.held.valid_until();
-    if step.end < valid_until {
-        return step.end;
-    }
-    valid_until.saturating_sub(scene.request_of(outer).margin() / 4)
+    step.end.min(outer.held.valid_until().saturating_sub(scene.request_of(outer).margin()))
 }
 
 fn may_be_past_grace(scene: &Scene, hold: &Hold) -> bool {
@@ -94,11 +89,10 @@ pub(super) fn stops_at_margin(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Whether the work should have been cancelled at least `slack` ago.
 fn is_out_of_time(scene: &Scene, hold: &Hold, slack: Duration) -> bool {
-    let inner_result_at = hold.inner_steps.result_at.unwrap_or_default().min(hold.held.valid_until());
-    hold.env.now() >= cancellation_due(scene, hold).max(inner_result_at) + slack
+    hold.env.now() >= cancellation_due(scene, hold) + slack
 }
 
-/// The time at which the work is cancelled, unless it is in a step of an inner lock.
+/// The time at which the work is cancelled for lack of validity.
 fn cancellation_due(scene: &Scene, hold: &Hold) -> Instant {
     let margin_at = hold.held.valid_until().saturating_sub(scene.reserve_of(hold));
     margin_at.max(hold.steps.result_at.unwrap_or_default())

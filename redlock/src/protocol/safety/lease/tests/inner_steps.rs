@@ -7,8 +7,6 @@ use crate::protocol::safety::stop::{Grace, StepDown};
 const RETIRED: [WorkEvent; 3] =
     [WorkEvent::Leads, WorkEvent::Grace(Grace::Default), WorkEvent::StepDown(StepDown::Retired)];
 const GRACE: Cutoff = Cutoff::Grace(SECOND);
-/// A quarter of the margin is left from then on.
-const RESERVE: u64 = VALID - 625;
 
 fn inner_step(lease: &mut LeaseMachine, from: u64, until: u64) -> Result<(), StepError> {
     lease.admit_step(0, StepKind::Inner, request_for(until - from), at(until), at(from))
@@ -47,11 +45,14 @@ fn work_gets_a_moment_for_the_result_of_an_inner_step() {
 }
 
 #[test]
-fn inner_step_may_use_the_margin_unless_it_outlasts_the_validity() {
-    for (stated_end, cancelled_at) in [(VALID - 1, VALID - 1), (VALID, RESERVE), (60_000, RESERVE)] {
-        let mut lease = with(&[]);
-        assert_eq!(inner_step(&mut lease, 0, stated_end), Ok(()));
-        assert_cancelled_at(&lease, cancelled_at, EXPIRED);
+fn inner_step_gets_nothing_of_the_margin() {
+    let clean_up = [&RETIRED[..], &[WorkEvent::CleanUp(SECOND)]].concat();
+    for (reports, cutoff) in [(&[][..], EXPIRED), (&RETIRED, EXPIRED), (&clean_up, GRACE)] {
+        for stated_end in [VALID - 1, 60_000] {
+            let mut lease = with(reports);
+            assert_eq!(inner_step(&mut lease, 0, stated_end), Ok(()));
+            assert_cancelled_at(&lease, MARGIN, cutoff);
+        }
     }
 }
 
