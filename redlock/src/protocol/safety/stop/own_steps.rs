@@ -9,13 +9,19 @@ pub(crate) struct OwnSteps {
     ends: Vec<Instant>,
     /// The stated ends of the long steps among them.
     long_ends: Vec<Instant>,
+    /// The stated ends of those that were taken for the work of a later lock, during a shutdown.
+    follow_up_ends: Vec<Instant>,
     /// The time at which the latest one ended, or became overdue.
     last_ended: Instant,
 }
 
 impl OwnSteps {
-    pub(super) const NONE: Self =
-        Self { ends: Vec::new(), long_ends: Vec::new(), last_ended: Instant::from_nanos(0) };
+    pub(super) const NONE: Self = Self {
+        ends: Vec::new(),
+        long_ends: Vec::new(),
+        follow_up_ends: Vec::new(),
+        last_ended: Instant::from_nanos(0),
+    };
 
     pub(crate) fn begin(&mut self, stated_end: Instant) {
         let index = self.ends.partition_point(|&end| end <= stated_end);
@@ -27,9 +33,16 @@ impl OwnSteps {
         self.long_ends.push(stated_end);
     }
 
+    /// Records that an admitted step is a follow-up of a later lock.
+    pub(crate) fn mark_follow_up(&mut self, stated_end: Instant) {
+        self.follow_up_ends.push(stated_end);
+    }
+
     pub(super) fn end(&mut self, stated_end: Instant, ended: Instant) {
-        if let Some(index) = self.long_ends.iter().position(|&end| end == stated_end) {
-            self.long_ends.swap_remove(index);
+        for marked in [&mut self.long_ends, &mut self.follow_up_ends] {
+            if let Some(index) = marked.iter().position(|&end| end == stated_end) {
+                marked.swap_remove(index);
+            }
         }
         let Ok(index) = self.ends.binary_search(&stated_end) else { return };
         self.ends.remove(index);
@@ -40,6 +53,10 @@ impl OwnSteps {
     /// The latest stated end of the live steps.
     pub(super) fn latest_end(&self) -> Option<Instant> {
         self.ends.last().copied()
+    }
+
+    pub(super) fn latest_end_without_follow_ups(&self) -> Option<Instant> {
+        self.ends.iter().copied().rfind(|end| !self.follow_up_ends.contains(end))
     }
 
     /// The latest stated end of the live long steps.

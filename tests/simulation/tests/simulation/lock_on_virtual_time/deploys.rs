@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all, join3};
 use redlock::backend::memory::MemoryNode;
-use redlock::{AcquireError, CampaignError, Held, LockGroups, Locks, ShutdownReport, StepError};
+use redlock::{AcquireError, CampaignError, Held, LockGroups, Locks, ShutdownReport, Step, StepError};
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
 
@@ -142,22 +142,51 @@ fn late_step_on_another_guard_is_admitted_within_a_running_step() {
 }
 
 #[test]
-fn loop_on_a_lock_that_a_step_has_taken_ends_in_time() {
+fn job_beside_a_step_of_a_guard_starts_only_if_its_time_fits() {
     let world = &World::new(3);
-    let client = world.client();
-    let outer = world.acquire(&client, "a", 10 * SECOND);
-    let (locks, effects) = (&client.locks, &Effects::default());
+    let client = &world.client();
+    let backup = world.acquire(client, "backup", 10 * SECOND);
 
-    let program = async move {
-        let step = outer.long_step(60 * SECOND).await.unwrap();
-        world.sim.sleep(SECOND).await;
-        let inner = locks.lock("b").acquire().await.unwrap();
-        step.done();
-        while effects.in_step(world, &inner, 3 * SECOND).await.is_ok() {}
+    let jobs = [1, 5, 9].map(|start| async move {
+        world.sim.sleep(start * SECOND).await;
+        let order = client.locks.lock(format!("order:{start}")).acquire().await.unwrap();
+        let step = order.long_step(15 * SECOND).await?;
+        world.after(14 * SECOND, || step.done()).await;
+        Ok(())
+    });
+    let backup = async move { Effects::default().in_step(world, &backup, 10 * SECOND).await };
+
+    let ((_, jobs), report) = deploy(world, client, join(backup, join_all(jobs)));
+    assert_eq!((jobs, report.open_guards), (vec![Ok(()), Ok(()), Err(StepError::StopRequested)], 0));
+}
+
+/// Four workers each lock an order, and take a step on it and on `outer`.
+async fn pool(world: &World, locks: &Locks, outer: &Held) {
+    let worker = |millis| async move {
+        let pay = |order: Held| async move {
+            let steps = [order.step(2 * SECOND).unwrap(), outer.step(2 * SECOND).unwrap()];
+            world.after(millis * MS, || steps.map(Step::done)).await
+        };
+        while locks.lock(format!("order:{millis}")).run(pay).await.is_ok() {}
     };
+    join_all([530, 670, 710, 890].map(worker)).await;
+}
 
-    let (_, report) = deploy(world, &client, program);
-    assert_eq!((effects.counts(), report.open_guards), ((4, 4), 0));
+#[test]
+fn workers_of_a_pool_do_not_keep_each_other_going() {
+    for is_guard in [false, true] {
+        let world = &World::new(3);
+        let client = world.client();
+        let (locks, started) = (&client.locks, world.sim.now());
+
+        deploy(world, &client, async {
+            if is_guard {
+                return pool(world, locks, &locks.lock("a").acquire().await.unwrap()).await;
+            }
+            locks.lock("a").run(|held| async move { pool(world, locks, &held).await }).await.unwrap();
+        });
+        assert!(world.since(started) < 2 * SECOND);
+    }
 }
 
 #[test]

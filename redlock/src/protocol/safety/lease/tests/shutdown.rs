@@ -43,12 +43,34 @@ fn long_step_waits_no_longer_than_it_could_begin() {
 }
 
 #[test]
-fn part_of_a_running_step_only_has_to_begin_before_the_deadline() {
-    let nested = StepRequest { is_nested: true, ..request_for(1_000) };
-    let begin =
-        |millis| with(&[drain(4_000)]).admit_step(0, StepKind::Short, nested, at(millis + 1_000), at(millis));
+fn part_of_a_running_step_may_begin_until_the_deadline_but_a_follow_up_must_fit() {
+    let cases = [
+        (Nesting::InRun, false, 4_000),
+        (Nesting::InRun, true, 4_000),
+        (Nesting::InTask, false, 4_000),
+        (Nesting::InTask, true, 1_000),
+        (Nesting::None, true, 1_000),
+    ];
+    for (nesting, is_follow_up, refused_from) in cases {
+        let request = StepRequest { nesting, is_follow_up, ..request_for(3_000) };
+        let begin = |millis| {
+            with(&[drain(4_000)]).admit_step(0, StepKind::Short, request, at(millis + 3_000), at(millis))
+        };
 
-    assert_eq!([3_999, 4_000].map(begin), [Ok(()), Err(StepError::StopRequested)]);
+        assert_eq!([refused_from - 1, refused_from].map(begin), [Ok(()), Err(StepError::StopRequested)]);
+    }
+}
+
+#[test]
+fn follow_up_lets_others_acquire_only_on_a_lock_from_the_shutdown() {
+    let follow_up = StepRequest { is_follow_up: true, ..request_for(2_000) };
+    for (reports, end) in [(&[drain(4_000)][..], 1_000), (&[drain(4_000), WorkEvent::TakenByStep], 2_000)] {
+        let mut lease = with(reports);
+        assert_eq!(step(&mut lease, 0, 1_000), Ok(()));
+        assert_eq!(lease.admit_step(0, StepKind::Short, follow_up, at(2_000), at(0)), Ok(()));
+
+        assert_eq!(lease.work(0).running_step_end(at(0)), Some(at(end)));
+    }
 }
 
 #[test]
