@@ -50,11 +50,13 @@ async fn wait_until_due(locks: &mut [Lock], period: &Period, started: Instant) -
     let Some(job) = locks.iter().find(is_the_job) else { return false };
     let Ok(now) = job.now() else { return false };
 
-    // The nodes' clocks differ from ours, so a call may have to wait twice. Its patience covers both.
+    // Count from the start of the call. A caller that has waited for the job's last run was not
+    // slightly early, even if that run has taken most of the period.
     let wait_limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
-    let wait_left = wait_limit.map(|limit| super::remaining_wait(limit, now.saturating_since(started)));
-    let patience = patience(job.once_per.unwrap_or_default(), wait_left);
-    let due_by = job.due_by.unwrap_or(now.saturating_add(patience));
+    let patience = patience(job.once_per.unwrap_or_default(), wait_limit);
+
+    // The nodes' clocks differ from ours, so a call may have to wait twice. Its patience covers both.
+    let due_by = job.due_by.unwrap_or(started.saturating_add(patience));
 
     let due = now.saturating_add(period.remaining);
     if due > due_by {

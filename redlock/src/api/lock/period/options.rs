@@ -37,8 +37,12 @@ impl Lock {
     /// could use up the period without running the job.
     ///
     /// **The period may equal your timer's.** A caller that is slightly early waits until the job is
-    /// due: for up to a tenth of the period, 2 minutes and its wait limit. A single try waits for at
-    /// most 1 s. The new period then counts from the end of the last one, so starts do not creep.
+    /// due: for up to a tenth of the period, 2 minutes and its wait limit, counted from the start of
+    /// the call. [`retries`](Lock::retries) does not shorten that, but `try_acquire` and a wait limit
+    /// of zero wait for at most 1 s. If a job can start later than that, choose a shorter period, or
+    /// the next tick is skipped.
+    ///
+    /// After such a wait, the new period counts from the end of the last one, so starts do not creep.
     /// Periods never overlap, and each has at most one start. But two starts can be closer than a
     /// period by the first one's delay in waking up, which is at most 1 s or a tenth of the period.
     ///

@@ -201,3 +201,15 @@ fn early_caller_waits_only_within_its_limits() {
         assert!(runs || matches!(result, Err(AcquireError::NotDue(_))));
     }
 }
+
+#[test]
+fn caller_that_has_waited_for_a_long_run_skips_the_job() {
+    let world = &World::new(3);
+    let clients = [world.client(), world.client()];
+    let [first, second] = clients
+        .each_ref()
+        .map(|client| client.locks.lock("a").once_per(PERIOD).run(|_| world.sim.sleep(PERIOD - 8 * SECOND)));
+
+    let results = world.within(PERIOD, join(first, second));
+    assert!(matches!(results, (Ok(()), Err(RunError::Acquire(AcquireError::NotDue(_))))), "{results:?}");
+}
