@@ -161,7 +161,7 @@ protections! {
     step_delay,
     /// An admitted step defers the cancellation of its work until its stated end.
     step_finishes,
-    /// A step also defers the cancellation by each `run` or election around it.
+    /// A step also defers the end of the grace of each election around it.
     inner_step,
     /// In the second half of a shutdown, a step starts only if its stated time fits.
     step_fits,

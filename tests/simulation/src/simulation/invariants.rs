@@ -7,7 +7,7 @@
 //! | steps | No rival starts during a step's stated time, unless the nodes have lost the keys. No release or handoff comes while it runs, or within that time after it was abandoned |
 //! | long steps, bounded validity | No rival starts during a long step's stated time, unless its holder has stopped renewing and a node has lost the key since. No validity exceeds `max_ttl` |
 //! | promised validity | If nodes shorten their grants, a quorum still vouches for each guard's validity and its takeover delay |
-//! | true cancellation | Only a loss cancels a step that keeps to its time, and a step on an inner lock gets the outer validity. Other work is cancelled only at its margin, or after a grace that follows its last step |
+//! | true cancellation | Only a loss cancels a step that keeps to its time, and a step on an inner lock may go on until the outer margin. Other work is cancelled only at its margin, or after a grace that follows its last step |
 //! | stop margin, margin kept | No step begins within the stop margin, and other work is dropped there unless it has a clean-up. A hold that ends within the margin is not released before its validity ends |
 //! | clock steps, standstill | Clocks that are all set back excuse nothing. If they are all set ahead, two holders need one that has not noticed it, and one that has not watched. A suspended holder keeps no lock that a rival has had |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
