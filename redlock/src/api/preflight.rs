@@ -7,9 +7,10 @@
 //! take at most 3 s for a node that hangs.
 //!
 //! A node with an error does not vote, and is logged. If the others do not form a quorum, `build`
-//! fails with `BuildError::Preflight`, which names the node and the remedy. A warning is logged
-//! once. With `strict(true)`, `build` fails for a warning or an error on any node. Notes have no
-//! effect, and neither do settings that the server's user is not permitted to read ("unknown").
+//! fails with `BuildError::Preflight`, which names the node and the remedy. Nodes that are down
+//! count towards that quorum only with `start_without_quorum`. A warning is logged once. With
+//! `strict(true)`, `build` fails for a warning or an error on any node. Notes have no effect, and
+//! neither do settings that the server's user is not permitted to read ("unknown").
 //!
 //! An error that could give a lock two holders always makes `build` fail, such as two addresses of
 //! one server, or one host name for several servers. A node that connects late votes only after it

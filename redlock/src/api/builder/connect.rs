@@ -37,7 +37,7 @@ impl LocksBuilder {
     ///
     /// A faulty node is logged and does not vote. It may be a replica or a server of the wrong kind,
     /// refuse the login or the TLS handshake, or fail the [preflight](crate::preflight) checks. Such
-    /// nodes are an error only if too few others remain, or in [strict](LocksBuilder::strict) mode.
+    /// nodes are an error only if too few others reply, or in [strict](LocksBuilder::strict) mode.
     /// New nodes store the list of their first client. So while no node has a marker, a server of
     /// the wrong kind or a failed check is an error too.
     /// A list that could give a lock two holders is always an error: one that names a server twice,
@@ -232,7 +232,13 @@ impl LocksBuilder {
             return Err(BuildError::Preflight { findings });
         }
 
-        if !may_start(&examined, &is_probed, criteria, needs_every_node) {
+        // A node whose probe has failed does not count, because `validate_probes` has judged it.
+        let has_unfit = examined.iter().zip(&is_probed).any(|(node, &is_probed)| is_probed && is_unfit(node));
+        let may_start = !has_unfit
+            || (!needs_every_node
+                && are_unfit_tolerated(&examined, &is_probed, criteria)
+                && self.await_remaining_nodes(driver, &examined, settings).await);
+        if !may_start {
             // A failed probe is not the reason, so leave it out.
             for (node, _) in examined.iter().zip(is_probed).filter(|(_, is_probed)| !is_probed) {
                 findings.retain(|finding| finding.node.as_ref() != Some(&node.address));
@@ -249,6 +255,23 @@ impl LocksBuilder {
         }
 
         Ok((examined, report))
+    }
+
+    /// Waits for a quorum without the unfit nodes. Returns whether the client may start.
+    async fn await_remaining_nodes(
+        &self,
+        driver: &Driver,
+        examined: &[ExaminedNode],
+        settings: &Settings,
+    ) -> bool {
+        // A read-only client needs no quorum either, but it waits, because it usually queries at once.
+        if self.start_without_quorum && !settings.is_read_only {
+            return true;
+        }
+
+        let criteria = Criteria::new(driver.quorum, settings);
+        let has_quorum = start::await_fit_quorum(&*driver.env, driver.nodes(), examined, criteria).await;
+        has_quorum || self.start_without_quorum
     }
 
     /// As [`build`](LocksBuilder::build), for code without an async runtime. It blocks its thread,
@@ -315,27 +338,23 @@ impl LocksBuilder {
     }
 }
 
-/// Whether a client may start with these nodes. A node whose probe has failed only counts as a lost
-/// vote here, because `validate_probes` has judged its error.
-fn may_start(
-    examined: &[ExaminedNode],
-    is_probed: &[bool],
-    criteria: Criteria,
-    needs_every_node: bool,
-) -> bool {
+fn is_unfit(node: &ExaminedNode) -> bool {
+    matches!(node.fitness, Fitness::Unfit(_))
+}
+
+/// Whether the unfit nodes only cost their votes, and leave enough others for a quorum. A node whose
+/// probe has failed only counts as a lost vote here, because `validate_probes` has judged its error.
+fn are_unfit_tolerated(examined: &[ExaminedNode], is_probed: &[bool], criteria: Criteria) -> bool {
     let mut facts = Vec::new();
-    let mut has_unfit = false;
     for (node, &is_probed) in examined.iter().zip(is_probed) {
-        let is_unfit = matches!(node.fitness, Fitness::Unfit(_));
-        has_unfit |= is_unfit && is_probed;
-        facts.push(if is_unfit && !is_probed {
+        facts.push(if is_unfit(node) && !is_probed {
             Facts::Replied(vec![Hazard::Unusable])
         } else {
             node.facts()
         });
     }
 
-    !has_unfit || (!needs_every_node && may_start_without_unfit(&facts, criteria.rules()))
+    may_start_without_unfit(&facts, criteria.rules())
 }
 
 /// The identity and incarnation of each server, or `None` if its probe has failed.

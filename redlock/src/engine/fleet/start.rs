@@ -5,6 +5,7 @@ mod held;
 #[cfg(test)]
 mod tests;
 
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +14,12 @@ use futures::stream::{FuturesUnordered, StreamExt};
 
 use crate::compact::join_all;
 use crate::engine::deadline::before;
+use crate::engine::fleet::voting::examine::{Criteria, ExaminedNode, examine};
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus, Roster};
 use crate::node::{Cause, Identity, Node, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
+use crate::protocol::safety::assess::count_votes;
 use crate::protocol::safety::membership;
 pub(crate) use held::held_locks;
 
@@ -103,6 +106,40 @@ pub(crate) fn probe_quorum<'a>(
         }
 
         (replies, statuses)
+    })
+}
+
+/// Waits for the nodes that have neither replied nor failed, until a quorum of all nodes can grant
+/// locks. Returns whether it has come to that. The late nodes get their votes only from `vetting`.
+///
+/// [`probe_quorum`] counts a node before its examination. If that node turns out to be unfit, the
+/// quorum may need a healthy one that is merely further away.
+pub(crate) fn await_fit_quorum<'a>(
+    env: &'a dyn Env,
+    nodes: &'a [Arc<dyn Node>],
+    examined: &'a [ExaminedNode],
+    criteria: Criteria,
+) -> BoxFuture<'a, bool> {
+    Box::pin(async move {
+        let mut late = FuturesUnordered::new();
+        for (index, node) in nodes.iter().enumerate() {
+            if examined[index].reply.as_ref().err() == Some(&no_reply_yet(&**node)) {
+                late.push(async move {
+                    let probe = Arc::clone(node).probe().await;
+                    (index, examine(env, slice::from_ref(node), vec![probe], criteria).await[0].facts())
+                });
+            }
+        }
+
+        let mut facts: Vec<_> = examined.iter().map(ExaminedNode::facts).collect();
+        let deadline = env.now().saturating_add(QUORUM_WAIT);
+        while count_votes(&facts, criteria.rules()) < criteria.quorum.size() {
+            let Some((index, found)) = before(env, Some(deadline), late.next()).await.flatten() else {
+                return false;
+            };
+            facts[index] = found;
+        }
+        true
     })
 }
 

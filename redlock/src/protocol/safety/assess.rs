@@ -107,6 +107,12 @@ pub(crate) fn may_start_without_unfit(nodes: &[Facts], rules: Rules) -> bool {
     !rules.quorum.blocked_by(lost_votes)
 }
 
+/// Counts the nodes that are known to be able to grant locks. A silent node is not among them.
+pub(crate) fn count_votes(nodes: &[Facts], rules: Rules) -> usize {
+    let assessed = nodes.iter().zip(assess(nodes, rules));
+    assessed.filter(|(facts, fitness)| *fitness == Fitness::Votes && !facts.refuses_writes()).count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::Hazard::*;
@@ -163,5 +169,7 @@ mod tests {
         assert!(!starts(&[&[Eviction], &[Unusable], &[]]));
         assert!(!starts(&[&[Eviction], &[Outage], &[]]));
         assert!(!starts(&[&[Misdirected], &[], &[]]));
+
+        assert_eq!(count_votes(&facts(&[&[Eviction], &[Outage], &[]]), rules(3)), 1);
     }
 }

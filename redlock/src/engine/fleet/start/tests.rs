@@ -156,6 +156,29 @@ fn unsupported_nodes_fail_the_start_only_as_a_majority() {
 }
 
 #[test]
+fn unfit_node_does_not_count_towards_the_quorum_of_a_start() {
+    let world = World::new(3);
+    let [_, other, unfit] = &world.links[..] else { panic!() };
+    unfit.set_for(Op::Examine, Fault::fail(NodeErrorKind::Unsupported, Effect::None));
+    let is_refused =
+        || matches!(world.sim.block_on(world.builder().build()), Err(BuildError::Preflight { .. }));
+
+    other.set_for(Op::Probe, Fault::delay(5 * LATE, Duration::ZERO));
+    assert!(world.sim.block_on(world.builder().build()).is_ok(), "a distant node is not lost");
+
+    other.set_for(Op::Probe, Fault::fail(NodeErrorKind::Unreachable, Effect::None));
+    assert!(is_refused());
+
+    other.set_for(Op::Probe, Fault::drop_request());
+    assert!(is_refused());
+
+    let started = world.sim.now();
+    world.sim.block_on(world.builder().start_without_quorum().build()).unwrap();
+    assert!(world.sim.now().saturating_since(started) < LATE);
+    world.sim.block_on(world.builder().inspector()).unwrap();
+}
+
+#[test]
 fn start_without_quorum_returns() {
     let world = World::new(3);
     world.links.iter().take(2).for_each(|link| link.hang());
