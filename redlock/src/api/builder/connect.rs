@@ -161,7 +161,8 @@ impl LocksBuilder {
 
             let failed = replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect();
             let is_founding = settings.restart_guard && start::would_found_fleet(&nodes);
-            self.validate_probes(quorum, failed, is_founding)?;
+            let needs_every_node = is_founding || matches!(wanted, WaitFor::All);
+            self.validate_probes(quorum, failed, needs_every_node)?;
 
             // Complete the settings now that the probes have read the markers, which may supply
             // `maxExpiration`.
@@ -179,7 +180,6 @@ impl LocksBuilder {
             }
 
             let checked = if self.protections.preflight() {
-                let needs_every_node = is_founding || matches!(wanted, WaitFor::All);
                 Some(self.pass_preflight(&driver, replies, &settings, needs_every_node).await?)
             } else {
                 None
@@ -313,7 +313,7 @@ impl LocksBuilder {
         &self,
         quorum: Quorum,
         failed: Vec<NodeError>,
-        is_founding: bool,
+        needs_every_node: bool,
     ) -> Result<(), BuildError> {
         let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
 
@@ -321,7 +321,7 @@ impl LocksBuilder {
         // vote, and the other nodes still form a quorum.
         let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
         let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
-        let is_tolerated = if is_founding { start::refuses_access } else { only_costs_a_vote };
+        let is_tolerated = if needs_every_node { start::refuses_access } else { only_costs_a_vote };
         let are_tolerated = are_outvoted && lasting.iter().all(is_tolerated);
         if !lasting.is_empty() && !are_tolerated {
             return Err(BuildError::Misconfigured { nodes: lasting });

@@ -149,6 +149,7 @@ fn unsupported_nodes_fail_the_start_only_as_a_majority() {
     let unsupported = || Fault::fail(NodeErrorKind::Unsupported, Effect::None);
     world.links[2].set_for(Op::Probe, unsupported());
     assert!(world.can_lock(&world.build()));
+    assert!(world.sim.block_on(world.builder().restart_guard(false).init()).is_err());
 
     world.links[1].set_for(Op::Probe, unsupported());
     let error = world.sim.block_on(world.builder().build()).unwrap_err();
