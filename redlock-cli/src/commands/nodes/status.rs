@@ -1,8 +1,10 @@
 //! `redlock nodes status`: which node set is in force.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use redlock::node::{MemoryStatus, NodeSetConfig, Stage};
+use redlock::Obstacle;
+use redlock::node::{MemoryStatus, Node, NodeSetConfig, Stage};
 
 use crate::commands::doctor::codes;
 use crate::exit::CliError;
@@ -52,11 +54,38 @@ impl Args {
 
         // These errors name the addresses of the right list.
         let obstacles = report.readiness().obstacles;
-        for obstacle in obstacles.iter().filter(|obstacle| is_foreign(obstacle)) {
-            output::line(format_args!("This configuration cannot use {obstacle}"));
+        let foreign: Vec<_> = obstacles.iter().filter(|obstacle| is_foreign(obstacle)).collect();
+        for obstacle in &foreign {
+            output::line(describe(obstacle, &foreign, &nodes));
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Explains one of the `foreign` obstacles. Each advises the node set in its own node's marker, so
+/// that advice is left out if another one names a later set of the same fleet.
+fn describe(obstacle: &Obstacle, foreign: &[&Obstacle], nodes: &[Arc<dyn Node>]) -> String {
+    let advice = format!("This configuration cannot use {obstacle}");
+    let Some(own) = stored_set(nodes, obstacle) else { return advice };
+
+    let sets = foreign.iter().filter_map(|other| stored_set(nodes, other));
+    let latest = sets.filter(|set| set.fleet == own.fleet).map(|set| set.epoch).fold(own.epoch, u64::max);
+    if latest == own.epoch {
+        return advice;
+    }
+
+    format!(
+        "{} has stayed at node set {}. If node set {latest} is in force and does not list it, shut it down \
+         permanently.",
+        obstacle.node, own.epoch
+    )
+}
+
+/// The node set in the marker of this obstacle's node.
+fn stored_set(nodes: &[Arc<dyn Node>], obstacle: &Obstacle) -> Option<NodeSetConfig> {
+    let node = nodes.iter().find(|node| node.address() == &*obstacle.node)?;
+    let MemoryStatus::Marked(marker) = node.memory_status() else { return None };
+    Some(marker.node_set)
 }
 
 /// Describes the latest state that any marker has. `listed` is the number of configured nodes.

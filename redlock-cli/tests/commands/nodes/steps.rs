@@ -28,6 +28,9 @@ fn retried_step_of_replace_never_advances() {
     for retry in ["3", "3", "2", "1"] {
         assert_eq!(summary(&step(retry).exits(0).prints("Node set 2 is in force")), (vec![], vec![]));
     }
+
+    let status = run(&fleet, &[0, 1, 2], 0, &["status"]).prints(&format!("{old} has stayed at node set 1"));
+    assert!(!status.stdout.contains("nodeSet = 1"), "{status}");
 }
 
 #[test]
