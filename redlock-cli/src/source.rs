@@ -153,7 +153,7 @@ impl Source {
     }
 
     /// The value of `--max-ttl` or of its variable.
-    fn stated_max_ttl(&self) -> Result<Option<Duration>, CliError> {
+    pub(crate) fn stated_max_ttl(&self) -> Result<Option<Duration>, CliError> {
         if self.max_ttl.is_some() {
             return Ok(self.max_ttl);
         }

@@ -95,7 +95,8 @@ impl Args {
 
         // An admission beside a held lock could give that lock a second holder.
         if !self.force {
-            let fleet = await_holders(&builder, &nodes, &mut traces).await?;
+            let max_ttl = self.longest_ttl(&nodes, &states)?;
+            let fleet = await_holders(&builder, &nodes, max_ttl, &mut traces).await?;
             if fleet == Fleet::InUse {
                 output::line("The nodes are already admitted, so nothing was changed.");
                 return finish(builder.clone().build().await?, traces.records).await;
@@ -112,6 +113,15 @@ impl Args {
         output::line("Admitted:");
         state::print(&states);
         finish(locks, records).await
+    }
+
+    /// The `maxExpiration` of the holders. A stored value comes first, because `init` may lower it.
+    fn longest_ttl(&self, nodes: &[Arc<dyn Node>], states: &[State]) -> Result<Duration, CliError> {
+        let stored = nodes.iter().filter_map(|node| stored_max_ttl(node.memory_status())).max();
+
+        // An ensemble keeps no marker, but its state has the configured value.
+        let configured = states.iter().filter_map(|state| stored_max_ttl(state.status)).max();
+        Ok(stored.or(configured).or(self.source.stated_max_ttl()?).unwrap_or(DEFAULT_MAX_TTL))
     }
 }
 
@@ -159,10 +169,9 @@ enum Fleet {
 async fn await_holders<'a>(
     builder: &LocksBuilder,
     nodes: &'a [Arc<dyn Node>],
+    max_ttl: Duration,
     traces: &mut Traces<'a>,
 ) -> Result<Fleet, CliError> {
-    let stored = nodes.iter().filter_map(|node| stored_max_ttl(node.memory_status()));
-    let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
     let mut waiting_since: Option<Instant> = None;
     let mut is_last_search = false;
 

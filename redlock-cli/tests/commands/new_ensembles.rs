@@ -68,7 +68,7 @@ fn init_ends_the_quarantine_once_no_lock_is_held(urls: &[String]) {
     let guard = holder.lock("job").acquire().unwrap();
 
     let init = Process::start(command(urls, INIT));
-    init.wait_for_stderr("waiting up to 30 s: the lock job is held");
+    init.wait_for_stderr("waiting up to 40 s: the lock job is held");
     assert!(!init.stdout().contains("Admitted:"));
 
     guard.release().unwrap();
