@@ -150,6 +150,7 @@ impl<'a> Call<'a> {
         // We time each node's quarantine from when we first see it. Start tracking quarantines now,
         // so that they run during the wait for the old set's locks rather than after it.
         let mut quarantines = Quarantines::default();
+        let mut earlier = None;
         loop {
             let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
@@ -171,6 +172,9 @@ impl<'a> Call<'a> {
             // Search before the wait begins, so that it outlasts every key that is not found.
             let mut long_keys = self.find_long_keys().await?;
             let closure = view.closure(env.now())?;
+            if let Some(earlier) = &earlier {
+                closure.validate_after(earlier)?;
+            }
             env.sleep_until(closure.ends).await;
 
             // The wait covers only validities. The next change could drop a longer key, unless a
@@ -190,6 +194,7 @@ impl<'a> Call<'a> {
                 self.write_stage(&view, Stage::Settled, floor).await?;
                 return self.admit_quorum(quarantines).await;
             }
+            earlier = Some(closure);
         }
     }
 

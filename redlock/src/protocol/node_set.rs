@@ -43,7 +43,7 @@ pub(crate) enum Refusal {
     NotOpen,
     /// The plan cannot be abandoned, because clients may already use the new list.
     AlreadyOpen,
-    /// These unreachable nodes would go on serving the old set.
+    /// These nodes would go on serving the old set, because they cannot be reached or closed.
     StillServing(Vec<usize>),
     /// This lock outlasts the wait, and too few nodes of the new set have it.
     LongKey { name: LockName, remaining: Duration },

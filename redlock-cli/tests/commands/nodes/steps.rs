@@ -74,6 +74,15 @@ fn refused_step_names_the_node_that_is_down() {
 }
 
 #[test]
+fn node_that_cannot_be_closed_fails_the_step() {
+    let fleet = start(3, 0);
+    let remove = || run(&fleet, &[0, 1, 2], 0, &["remove", &fleet.server(2).address(), "--yes"]);
+    fleet.server(2).command(&["ACL", "SETUSER", "locker", "-set"]).unwrap();
+    remove().exits(75);
+    remove().exits(69).reports(&format!("{} cannot be reached or refuses writes", fleet.server(2).address()));
+}
+
+#[test]
 fn steps_keep_their_numbers_with_the_current_list() {
     let fleet = start(3, 1);
     let (old, new) = (fleet.server(2).address(), fleet.server(3).url());

@@ -96,10 +96,11 @@ pub enum NodeSetError {
     /// out.
     #[error("the new node set is not open, or too many of its nodes have lost that state; open it first")]
     NotOpen,
-    /// Unreachable nodes would continue to serve clients of the old set.
+    /// Nodes that are unreachable, or refuse writes, would continue to serve clients of the old set.
     #[error(
         "every node of node set {number} must be told to refuse that set's clients, but {} cannot be \
-         reached: start each and try again, or declare it permanently gone (--gone HOST:PORT)", nodes.join(", ")
+         reached or refuses writes: start or correct each and try again, or shut it down and declare it \
+         permanently gone (--gone HOST:PORT)", nodes.join(", ")
     )]
     StillServing {
         /// The nodes.

@@ -16,11 +16,22 @@ use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 pub(crate) struct Closure {
     /// The old nodes that refuse clients of the old set, each with its incarnation.
     closed: Vec<(usize, Option<Incarnation>)>,
-    /// Whether any old node was still serving clients of the old set when the wait for their locks
-    /// began.
-    was_serving: bool,
+    /// The old nodes that were still serving clients of the old set when the wait for their locks
+    /// began, each with its incarnation.
+    serving: Vec<(usize, Option<Incarnation>)>,
     /// The time by which all validities of the old set have ended.
     pub(crate) ends: Instant,
+}
+
+impl Closure {
+    /// Fails if a node has served the old set at the `earlier` attempt too. It replies but cannot be
+    /// closed, so the wait would be repeated forever.
+    pub(crate) fn validate_after(&self, earlier: &Self) -> Result<(), Refusal> {
+        let stuck = self.serving.iter().filter(|node| earlier.serving.contains(node));
+        let stuck: Vec<_> = stuck.map(|&(index, _)| index).collect();
+
+        if stuck.is_empty() { Ok(()) } else { Err(Refusal::StillServing(stuck)) }
+    }
 }
 
 /// Tracks when the quarantine of each node in the new set ends, measured by our clock. We do not
@@ -80,9 +91,15 @@ impl View<'_> {
         closed.map(|node| (node.index, node.status.incarnation())).collect()
     }
 
-    /// Whether any old node shows a marker that this change has not closed yet.
-    fn serves_old_set(&self) -> bool {
-        self.old_configs().any(|config| config.epoch < self.plan.number() || !refuses_old_set(config.stage))
+    /// The old nodes whose markers this change has not closed yet, each with its incarnation.
+    fn serving(&self) -> Vec<(usize, Option<Incarnation>)> {
+        let serving = self.old_nodes().filter(|node| self.serves_old_set(node));
+        serving.map(|node| (node.index, node.status.incarnation())).collect()
+    }
+
+    fn serves_old_set(&self, node: &SeenNode<'_>) -> bool {
+        let Some(config) = self.config(node) else { return false };
+        config.epoch < self.plan.number() || !refuses_old_set(config.stage)
     }
 
     /// Begins the wait for the locks of the old set. Fails unless its clients are shut out.
@@ -97,7 +114,7 @@ impl View<'_> {
         // length of a quarantine.
         let guard = &self.plan.new;
         let ends = if guard.protections.node_set_wait() { now.saturating_add(guard.quarantine) } else { now };
-        Ok(Closure { closed, was_serving: self.serves_old_set(), ends })
+        Ok(Closure { closed, serving: self.serving(), ends })
     }
 
     /// The floor that the nodes get when the new set is settled. This view must have been taken
@@ -107,7 +124,8 @@ impl View<'_> {
     /// it, or because a node was still serving the old set.
     pub(crate) fn floor_after(&self, closure: &Closure) -> Result<Option<u64>, Refusal> {
         let protections = &self.plan.new.protections;
-        if protections.node_set_closed() && (closure.was_serving || self.serves_old_set()) {
+        let has_served = !closure.serving.is_empty() || !self.serving().is_empty();
+        if protections.node_set_closed() && has_served {
             return Ok(None);
         }
 
