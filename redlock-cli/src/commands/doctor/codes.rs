@@ -40,6 +40,7 @@ codes! {
     #[cfg(test)]
     BORROWED:
     CLOCK_OFFSET = "clock-offset",
+    EVICTION = "eviction",
     NODE_SET_CONFLICT = "node-set-conflict",
     NOT_PERMITTED = "not-permitted",
     NO_QUORUM = "no-quorum",

@@ -1,11 +1,14 @@
 //! The numbered steps of a change. Clients are restarted between two steps.
 
 use std::process::ExitCode;
+use std::slice;
 use std::sync::Arc;
 
 use redlock::node::{MemoryStatus, Node};
+use redlock::preflight::Severity;
 use redlock::{NodeSetChange, Progress};
 
+use crate::commands::doctor::codes;
 use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
 use crate::listing;
@@ -38,6 +41,11 @@ impl Position {
         let step = step.unwrap_or(next);
         if step > next {
             return Err(self.too_early(step, next));
+        }
+
+        // The first step of a replacement gives up a node, so the new one is checked before that.
+        if self.progress == Progress::NotBegun {
+            refuse_unfit_server(self.following.as_ref().unwrap_or(&self.change)).await?;
         }
 
         listing::print(self.change.nodes());
@@ -169,6 +177,25 @@ impl Position {
         }
         Ok(())
     }
+}
+
+/// Fails if this change adds a server that clients would give no vote. They would only warn about it.
+async fn refuse_unfit_server(change: &NodeSetChange) -> Result<(), CliError> {
+    let is_addition = removed_nodes(change).next().is_none();
+    if !is_addition || !change.was_given_the_old_list() {
+        return Ok(());
+    }
+
+    // A node that is not in the given list comes last.
+    let Some(new) = change.nodes().last() else { return Ok(()) };
+    let report = change.after().preflight(slice::from_ref(new)).await?;
+    for finding in report.of(Severity::Error) {
+        if [codes::EVICTION, codes::NOT_PERMITTED].contains(&finding.code()) {
+            let message = format!("nothing was changed: the new node cannot be used: {finding}");
+            return Err(CliError::Misconfigured(message));
+        }
+    }
+    Ok(())
 }
 
 /// Lets the clients of the new set work beside those of the old one, after the operator's

@@ -83,6 +83,17 @@ fn node_that_cannot_be_closed_fails_the_step() {
 }
 
 #[test]
+fn evicting_server_is_not_added() {
+    let fleet = start(2, 1);
+    let (old, new) = (fleet.server(1).address(), fleet.server(2).url());
+    crate::support::evict(fleet.server(2));
+    for words in [&["add", &new, "--yes"][..], &["replace", &old, &new, "--yes"]] {
+        run(&fleet, &[0, 1], 0, words).exits(78).reports("nothing was changed").reports("allkeys-lru");
+    }
+    run(&fleet, &[0, 1], 0, &["add", &new, "--yes", "--allow-eviction"]).exits(75);
+}
+
+#[test]
 fn steps_keep_their_numbers_with_the_current_list() {
     let fleet = start(3, 1);
     let (old, new) = (fleet.server(2).address(), fleet.server(3).url());
