@@ -179,7 +179,7 @@ impl Position {
     }
 }
 
-/// Fails if this change adds a server that clients would give no vote. They would only warn about it.
+/// Fails if this change adds a server that would get no vote. Clients would only warn about it.
 async fn refuse_unfit_server(change: &NodeSetChange) -> Result<(), CliError> {
     let is_addition = removed_nodes(change).next().is_none();
     if !is_addition || !change.was_given_the_old_list() {

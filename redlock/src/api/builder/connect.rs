@@ -264,7 +264,7 @@ impl LocksBuilder {
         examined: &[ExaminedNode],
         settings: &Settings,
     ) -> bool {
-        // A read-only client needs no quorum either, but it waits, because it usually queries at once.
+        // A read-only client needs no quorum either, but waits because it usually queries at once.
         if self.start_without_quorum && !settings.is_read_only {
             return true;
         }
@@ -342,8 +342,9 @@ fn is_unfit(node: &ExaminedNode) -> bool {
     matches!(node.fitness, Fitness::Unfit(_))
 }
 
-/// Whether the unfit nodes only cost their votes, and leave enough others for a quorum. A node whose
-/// probe has failed only counts as a lost vote here, because `validate_probes` has judged its error.
+/// Whether the unfit nodes only cost their votes, and leave enough others for a quorum. A node
+/// whose probe has failed only counts as a lost vote here, because `validate_probes` has judged its
+/// error.
 fn are_unfit_tolerated(examined: &[ExaminedNode], is_probed: &[bool], criteria: Criteria) -> bool {
     let mut facts = Vec::new();
     for (node, &is_probed) in examined.iter().zip(is_probed) {

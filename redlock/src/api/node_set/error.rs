@@ -96,7 +96,7 @@ pub enum NodeSetError {
     /// out.
     #[error("the new node set is not open, or too many of its nodes have lost that state; open it first")]
     NotOpen,
-    /// Nodes that are unreachable, or refuse writes, would continue to serve clients of the old set.
+    /// Nodes that are unreachable or refuse writes would continue to serve clients of the old set.
     #[error(
         "every node of node set {number} must be told to refuse that set's clients, but {} cannot be \
          reached or refuses writes: start or correct each and try again, or shut it down and declare it \

@@ -110,7 +110,7 @@ pub(crate) fn probe_quorum<'a>(
 }
 
 /// Waits for the nodes that have neither replied nor failed, until a quorum of all nodes can grant
-/// locks. Returns whether it has come to that. The late nodes get their votes only from `vetting`.
+/// locks. Returns whether that quorum exists. The late nodes get their votes only from `vetting`.
 ///
 /// [`probe_quorum`] counts a node before its examination. If that node turns out to be unfit, the
 /// quorum may need a healthy one that is merely further away.

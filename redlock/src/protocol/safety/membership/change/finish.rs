@@ -24,8 +24,8 @@ pub(crate) struct Closure {
 }
 
 impl Closure {
-    /// Fails if a node has served the old set at the `earlier` attempt too. It replies but cannot be
-    /// closed, so the wait would be repeated forever.
+    /// Fails if a node has served the old set at the `earlier` attempt too. It replies but cannot
+    /// be closed, so the wait would be repeated forever.
     pub(crate) fn validate_after(&self, earlier: &Self) -> Result<(), Refusal> {
         let stuck = self.serving.iter().filter(|node| earlier.serving.contains(node));
         let stuck: Vec<_> = stuck.map(|&(index, _)| index).collect();
