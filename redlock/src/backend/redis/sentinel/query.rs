@@ -115,6 +115,7 @@ impl<'a> Query<'a> {
             sentinel: process.clone(),
             is_listed: self.is_listed(),
             group_size: self.group_size(&frames).unwrap_or(0).min(MAX_LISTED),
+            quorum: frames.description.as_ref().and_then(quorum_in),
             master: master.clone(),
             replicas: replicas.as_deref().and_then(|replicas| complete_list(replicas, &frames)),
             asked_at: self.round_at,
@@ -237,6 +238,11 @@ fn group_size_in(info: &str, master_name: &str) -> Option<usize> {
     let (_, rest) = info.split_once(&format!(":name={master_name},status="))?;
     let (_, size) = rest.lines().next()?.split_once(",sentinels=")?;
     size.split(',').next()?.parse().ok()
+}
+
+/// Reads a sentinel's quorum from its description of the master.
+fn quorum_in(description: &Resp3Frame) -> Option<usize> {
+    value_of(&reply::texts(description)?, "quorum")?.parse().ok()
 }
 
 /// The addresses of the replicas, if the sentinel has listed all that it knows. It hides a replica

@@ -152,6 +152,14 @@ const RESET_ADVICE: &str = "If some are gone, and you have checked that neither 
 /// The advice for a client that reaches too few sentinels.
 pub(super) fn how_to_reach_sentinels(state: &SentinelState) -> String {
     let succession = state.failover.succession();
+    if succession.evidence.are_sentinels_below_quorum() {
+        return format!(
+            "a sentinel knows fewer sentinels than its quorum, so let it reach the others. If you have checked \
+             that there are none, run `SENTINEL SET {} quorum 1`",
+            state.master_name
+        );
+    }
+
     let size = succession.evidence.sentinels();
     if succession.roster.count(state.sentinels()) >= size {
         return format!("bring the sentinels back, or remove those that are gone from addrs. {RESET_ADVICE}");
@@ -239,6 +247,7 @@ mod tests {
             sentinel: "a".to_owned(),
             is_listed: true,
             group_size: 1,
+            quorum: None,
             master: local(2),
             replicas: None,
             asked_at: START,

@@ -74,8 +74,8 @@ struct Master<A> {
     /// Each replica that it or a sentinel has listed. A replica that has left may have been
     /// promoted, so it stays until no sentinel knows it.
     replicas: Vec<Replica<A>>,
-    /// Whether a sentinel has listed the replicas. Only that shows one that left before the client
-    /// connected.
+    /// Whether the sentinels have [listed the replicas](Census::knows_replicas). Only that shows
+    /// one that left before the client connected.
     has_sentinels_list: bool,
     /// Its replication offset at some time after this instant.
     checkpoint: Option<(u64, Instant)>,
@@ -154,6 +154,11 @@ impl<A: Clone + PartialEq> Succession<A> {
     /// The number of sentinels by their own reports, or zero if none has reported it.
     pub(crate) fn reported_sentinels(&self) -> usize {
         self.census.reported
+    }
+
+    /// Whether the sentinels count as a minority, because they know fewer than their own quorum.
+    pub(crate) fn are_sentinels_below_quorum(&self) -> bool {
+        self.census.is_below_quorum()
     }
 
     /// Whether a sentinel outside the client's list has ever replied.
@@ -311,7 +316,7 @@ impl<A: Clone + PartialEq> Succession<A> {
 
         // A replica that is in no sentinel's latest list cannot be promoted. Drop those first,
         // because a full table would have no room for the listed ones.
-        if let Some(oldest) = self.census.listed_by_all(&master.addresses) {
+        if let Some(oldest) = self.census.listed_by(&master.addresses, self.census.size()) {
             // Any older list is from a process that has ended.
             lists.retain(|&(_, listed_at)| listed_at >= oldest);
 
@@ -319,8 +324,8 @@ impl<A: Clone + PartialEq> Succession<A> {
             master.replicas.retain(|replica| replica.listed_at >= oldest || is_listed(&replica.address));
         }
 
+        master.has_sentinels_list |= self.census.knows_replicas(&master.addresses);
         for (replicas, listed_at) in lists {
-            master.has_sentinels_list = true;
             for replica in &replicas {
                 master.remember(replica, listed_at);
             }

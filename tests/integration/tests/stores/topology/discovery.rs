@@ -43,6 +43,26 @@ fn one_sentinel_is_no_majority_under_any_number_of_addresses() {
 }
 
 #[test]
+fn sentinel_that_has_lost_its_state_confirms_no_master() {
+    let group = slow_sentinels();
+    drop(guarded(by_sentinels(&group)));
+    (1..3).for_each(|index| group.sentinel(index).kill());
+    kill_replicas(&group, 2);
+    rename(&group, 0, group.server(0));
+
+    let connect = |config| block_on(patient().redis(config).ttl(LONG).max_ttl(LONG).build()).unwrap();
+    let error = std::thread::scope(|scope| {
+        scope.spawn(|| assert_lacks_proof(&connect(by_sentinels(&group).prefix("other"))));
+        assert_lacks_proof(&connect(by_first(&group)))
+    });
+
+    // A sentinel that is meant to be alone works once it has followed the advice.
+    let advice = error.split('`').find(|code| code.starts_with("SENTINEL SET")).unwrap();
+    group.sentinel(0).command(&Vec::from_iter(advice.split(' '))).unwrap();
+    assert_grants_and_renews(&connect(by_first(&group)));
+}
+
+#[test]
 fn unlisted_sentinel_stands_in_for_a_listed_one() {
     let group = slow_sentinels();
     group.sentinel(1).kill();

@@ -1,6 +1,9 @@
 //! Counts sentinels by the ids of their processes, against the number that they report themselves.
 //!
 //! Addresses cannot be counted: one may lead to any sentinel, and several to the same one.
+//!
+//! A sentinel that restarts without its state while it is cut off reports a group of one. Only its
+//! quorum, which comes from its configuration, shows that there are others.
 
 use crate::id::Instant;
 
@@ -19,6 +22,8 @@ pub(crate) struct Naming<A> {
     pub(crate) is_listed: bool,
     /// The number of sentinels that it knows, including itself. Zero if it does not say.
     pub(crate) group_size: usize,
+    /// The number of sentinels that it needs to start a failover, if it says.
+    pub(crate) quorum: Option<usize>,
     pub(crate) master: A,
     /// The replicas of that master, if the sentinel has listed all of them.
     pub(crate) replicas: Option<Vec<A>>,
@@ -59,12 +64,14 @@ pub(super) struct Census<A> {
     pub(super) reported: usize,
     /// When a sentinel that reported this number was last asked.
     reported_at: Instant,
+    /// The quorum that a sentinel has last reported.
+    quorum: usize,
     witnesses: Vec<Witness<A>>,
 }
 
 impl<A> Default for Census<A> {
     fn default() -> Self {
-        Self { listed: 0, reported: 0, reported_at: Instant::default(), witnesses: Vec::new() }
+        Self { listed: 0, reported: 0, reported_at: Instant::default(), quorum: 0, witnesses: Vec::new() }
     }
 }
 
@@ -72,11 +79,22 @@ impl<A: PartialEq> Census<A> {
     /// The number of all sentinels. It includes those that are down, because a sentinel that is
     /// gone looks like one beyond a partition.
     pub(super) fn size(&self) -> usize {
+        // Such sentinels may be cut off from the others, so count them as a minority.
+        if self.is_below_quorum() {
+            return 2 * self.reported.max(1) + 1;
+        }
+
         self.listed.max(self.reported).max(1)
     }
 
+    /// Whether the sentinels know too few others to start a failover. A group or list of the usual
+    /// size is believed anyway, because a high quorum is also a way to suspend failovers.
+    pub(super) fn is_below_quorum(&self) -> bool {
+        self.reported < self.quorum && self.listed.max(self.reported) < MIN_GROUP
+    }
+
     pub(super) fn record(&mut self, naming: Naming<A>) {
-        let Naming { sentinel: id, is_listed, group_size, master, replicas, asked_at } = naming;
+        let Naming { sentinel: id, is_listed, group_size, quorum, master, replicas, asked_at } = naming;
         let position = self.witnesses.iter().position(|witness| witness.id == id);
         if position.is_some_and(|position| self.witnesses[position].asked_at > asked_at) {
             return;
@@ -99,6 +117,7 @@ impl<A: PartialEq> Census<A> {
             replicas,
         });
 
+        self.quorum = quorum.unwrap_or(self.quorum);
         if group_size >= self.reported {
             self.reported = group_size;
             self.reported_at = self.reported_at.max(asked_at);
@@ -162,10 +181,22 @@ impl<A: PartialEq> Census<A> {
         self.witnesses.iter().any(|witness| !witness.is_listed)
     }
 
-    /// The latest instant after which every sentinel has listed this master's replicas.
-    pub(super) fn listed_by_all(&self, master: &[A]) -> Option<Instant> {
+    /// The latest instant after which `count` different sentinels have listed this master's
+    /// replicas.
+    pub(super) fn listed_by(&self, master: &[A], count: usize) -> Option<Instant> {
         let span = |witness: &Witness<A>| Some((witness.known_since, witness.replicas.as_ref()?.1));
-        latest_overlap(self.naming(master).filter_map(span), self.size())
+        latest_overlap(self.naming(master).filter_map(span), count)
+    }
+
+    /// Whether the lists of this master's replicas would show one that has left. A sentinel that
+    /// has forgotten most of the others has forgotten such a replica too, so its list counts only
+    /// together with those of a majority.
+    pub(super) fn knows_replicas(&self, master: &[A]) -> bool {
+        let majority = self.size() / 2 + 1;
+        let has_forgotten = |witness: &Witness<A>| (1..majority).contains(&witness.group_size);
+
+        self.naming(master).any(|witness| witness.replicas.is_some() && !has_forgotten(witness))
+            || self.listed_by(master, majority).is_some()
     }
 }
 
@@ -194,6 +225,7 @@ mod tests {
                 sentinel,
                 is_listed,
                 group_size,
+                quorum: None,
                 master: 0,
                 replicas: None,
                 asked_at: at(millis),

@@ -32,6 +32,7 @@ impl Succession<u8> {
             sentinel,
             is_listed: true,
             group_size: 0,
+            quorum: None,
             master: *master,
             replicas,
             asked_at,
@@ -44,6 +45,7 @@ impl Succession<u8> {
             sentinel: sentinel.to_string(),
             is_listed: sentinel < 2,
             group_size: 3,
+            quorum: None,
             master: OLD,
             replicas: Some(replicas.to_vec()),
             asked_at: at(millis),
@@ -160,6 +162,7 @@ fn may_get_marker_after(rounds: &[(u64, usize, &[u8])]) -> bool {
                 sentinel: sentinel.to_string(),
                 is_listed: sentinel < 2,
                 group_size,
+                quorum: None,
                 master: OLD,
                 replicas: Some(vec![101]),
                 asked_at: at(millis),
@@ -297,6 +300,39 @@ fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
         client.connect(vec![OLD], 3, at(0));
         client.listed(&listing(10, &[]), 0);
         assert_eq!(proves(&client, 0), is_proven);
+    }
+}
+
+#[test]
+fn minority_that_has_lost_its_state_proves_nothing() {
+    // The sentinels that reply know only each other, and no replica.
+    for (listed, replying, quorum, is_believed) in [
+        (1, 1, 2, false),
+        (2, 1, 2, false),
+        (1, 2, 3, false),
+        (3, 1, 1, false),
+        (1, 1, 1, true),
+        (2, 2, 2, true),
+        (1, 3, 9, true),
+    ] {
+        let mut client = Succession::default();
+        client.connect(vec![OLD], listed, at(0));
+        for sentinel in 0..replying {
+            client.record_naming(Naming {
+                sentinel: sentinel.to_string(),
+                is_listed: true,
+                group_size: replying,
+                quorum: Some(quorum),
+                master: OLD,
+                replicas: Some(Vec::new()),
+                asked_at: at(0),
+            });
+        }
+        client.listed(&listing(10, &[]), 0);
+
+        let results =
+            [proves(&client, 0), proves(&client, 10), client.may_get_marker(&Protections::default())];
+        assert_eq!(results, [is_believed; 3], "{listed} {replying} {quorum}");
     }
 }
 
@@ -531,6 +567,7 @@ fn smaller_number_is_believed_once_a_whole_group_of_three_reports_it() {
                 sentinel,
                 is_listed: true,
                 group_size,
+                quorum: None,
                 master: OLD,
                 replicas: None,
                 asked_at: at(millis),

@@ -241,6 +241,7 @@ impl World {
                 sentinel: id.to_string(),
                 is_listed,
                 group_size,
+                quorum: None,
                 master: sentinel.names,
                 replicas: Some(replicas.clone()),
                 asked_at: instant(seconds),
