@@ -137,11 +137,13 @@ impl Roster {
     /// Records the `peers` that the sentinel with the id `announcer` knows, in a group of `size`.
     pub(super) fn record_peers(&mut self, announcer: Option<&str>, mut peers: Vec<Peer>, size: usize) {
         // Sentinels never forget each other, and the address of one that is gone may belong to a
-        // stranger by now. So follow a sentinel that reaches a majority, and drop all the others.
-        // One that does not may be cut off itself.
-        let reached = 1 + peers.iter().filter(|peer| !peer.is_down).count();
-        if reached * 2 > size {
-            peers.retain(|peer| !peer.is_down);
+        // stranger by now, who would get the password. So never add one that is down.
+        peers.retain(|peer| !peer.is_down);
+
+        // Drop the known ones too, unless the announcer reaches so few that it may be cut off.
+        // Those that are gone still count for the size, so a majority may be out of anyone's reach.
+        let reached = 1 + peers.len();
+        if reached * 2 > size || reached >= USUAL_GROUP {
             self.announced.retain(|known| Some(&*known.id) == announcer);
         }
 
@@ -182,15 +184,27 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sentinel_that_reaches_a_majority_removes_others() {
+    fn sentinel_that_may_be_cut_off_removes_no_others() {
         let listed = [local(9)];
         let mut roster = Roster::default();
+        roster.record_peers(Some("1"), vec![peer(2, false), peer(3, false)], 3);
         roster.record_peers(Some("1"), vec![peer(2, true), peer(3, true)], 3);
         roster.record_peers(Some("1"), Vec::new(), 3);
         assert_eq!(roster.others(&listed, 3), [2, 3].map(local));
 
         roster.record_peers(Some("2"), vec![peer(1, false), peer(3, true)], 3);
         assert_eq!(roster.others(&listed, 3), [1, 2].map(local));
+    }
+
+    #[test]
+    fn sentinels_that_are_gone_are_not_contacted() {
+        let listed = [1, 2, 3].map(local);
+        let mut roster = Roster::default();
+        roster.record_peers(Some("1"), vec![peer(4, false), peer(5, true)], 7);
+        assert_eq!(roster.others(&listed, 7), [local(4)]);
+
+        roster.record_peers(Some("1"), vec![peer(2, false), peer(3, false), peer(4, true), peer(5, true)], 7);
+        assert_eq!(roster.others(&listed, 7), []);
     }
 
     #[test]
