@@ -14,8 +14,8 @@ use super::listing::{MasterInfo, read_info};
 use super::succession::NeededProof;
 use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
-use super::{SentinelState, isolation, succession};
-use crate::backend::connection::task::within;
+use super::{MAX_POLL_PAUSE, SentinelState, isolation, succession};
+use crate::backend::connection::task::{sleep, within};
 use crate::backend::fault::Fault;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Connection;
@@ -293,6 +293,21 @@ pub(super) async fn confirm_grants(state: &SentinelState) -> ! {
                 Some(result) => (checked.grant.callback)(result),
                 None => waiting.push(checked),
             }
+        }
+    }
+}
+
+/// Requests a check whenever none has started for a while. The polls usually do that, but they
+/// stall on a sentinel that hangs, and unwatched replicas do not confirm the master.
+pub(super) async fn fill_gaps(state: &SentinelState) -> ! {
+    let checks = &state.failover.checks;
+    loop {
+        let started = lock(&checks.queue).started;
+        sleep(&*state.node.env, MAX_POLL_PAUSE).await;
+
+        let has_gap = lock(&checks.queue).started == started;
+        if has_gap {
+            checks.request(Duration::ZERO);
         }
     }
 }

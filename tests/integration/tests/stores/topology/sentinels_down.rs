@@ -28,6 +28,30 @@ fn new_client_needs_one_sentinel_that_answers() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
+fn idle_client_watches_the_replicas_while_the_sentinels_hang() {
+    let group = slow_sentinels();
+    let config = by_sentinels(&group).connect_timeout(LONG);
+    let node = RedisNode::start(config, real_env().unwrap(), Protections::default()).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
+    (0..3).for_each(|index| group.sentinel(index).pause().unwrap());
+
+    let calls = || {
+        let stats = info(group.server(0), "commandstats");
+        let (_, rest) = stats.split_once("cmdstat_info:calls=").unwrap();
+        rest.split(',').next().unwrap().parse::<u64>().unwrap()
+    };
+    let before = calls();
+
+    // Each reading counts as a call too.
+    let mut readings = 0;
+    eventually("the client keeps asking the master", || {
+        readings += 1;
+        calls() >= before + readings + 3
+    });
+}
+
+#[test]
 fn wrong_master_or_sentinel_is_refused() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
 
