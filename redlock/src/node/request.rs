@@ -32,6 +32,9 @@ pub struct AcquireRequest {
     /// The most that the node may [deduct](super::Grant::deduction) from the validity, less the
     /// time that it takes to reply.
     pub(crate) leeway: Duration,
+    /// Tells a node that the program has started itself that the client has set `maxExpiration`.
+    /// Any other node knows that from its configuration.
+    pub(crate) is_max_ttl_stated: bool,
 }
 
 /// Asks a node to extend a hold.
@@ -61,6 +64,8 @@ pub struct ExtendRequest {
     pub(crate) notice: Option<ReplyNotice>,
     /// See [`AcquireRequest::leeway`].
     pub(crate) leeway: Duration,
+    /// See [`AcquireRequest::is_max_ttl_stated`].
+    pub(crate) is_max_ttl_stated: bool,
 }
 
 /// Asks a node to raise the fencing counter of a name.
@@ -81,6 +86,8 @@ pub struct RaiseRequest {
     pub fence: Raise,
     /// See [`AcquireRequest::leeway`]. A raise gains no validity, so its deduction has no effect.
     pub(crate) leeway: Duration,
+    /// See [`AcquireRequest::is_max_ttl_stated`].
+    pub(crate) is_max_ttl_stated: bool,
 }
 
 /// Asks a node to release a name.
@@ -167,6 +174,7 @@ impl AcquireRequest {
             description: None,
             place: None,
             leeway: Duration::ZERO,
+            is_max_ttl_stated: false,
         }
     }
 }
@@ -185,6 +193,7 @@ impl ExtendRequest {
             description: None,
             notice: None,
             leeway: Duration::ZERO,
+            is_max_ttl_stated: false,
         }
     }
 }
@@ -192,7 +201,16 @@ impl ExtendRequest {
 impl RaiseRequest {
     /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant, fence: Raise) -> Self {
-        Self { name, owner, mode: LockMode::Exclusive, ttl, deadline, fence, leeway: Duration::ZERO }
+        Self {
+            name,
+            owner,
+            mode: LockMode::Exclusive,
+            ttl,
+            deadline,
+            fence,
+            leeway: Duration::ZERO,
+            is_max_ttl_stated: false,
+        }
     }
 }
 

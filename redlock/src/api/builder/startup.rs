@@ -100,7 +100,7 @@ impl LocksBuilder {
         for (index, source) in self.nodes.iter().enumerate() {
             let mut config = match source {
                 Source::Ready(node) => {
-                    nodes.push(UserNode::wrap(node, env));
+                    nodes.push(UserNode::wrap(node, env, settings.max_ttl_source.is_stated()));
                     continue;
                 }
                 #[cfg(feature = "testing")]

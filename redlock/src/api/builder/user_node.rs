@@ -13,7 +13,7 @@ use crate::id::{Instant, LockName};
 use crate::node::wrapper::NodeWrapper;
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, ExtendRequest, Incarnation, MemoryStatus, NamePage,
-    Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest, PeriodScope, ReplyTo, Watch,
+    Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest, PeriodScope, RaiseRequest, ReplyTo, Watch,
 };
 
 pub(super) struct UserNode {
@@ -25,16 +25,19 @@ pub(super) struct UserNode {
     /// The last known incarnation, which is returned if a later call panics. Any other value would
     /// look like a restart.
     incarnation: Mutex<Option<Incarnation>>,
+    /// Whether the client has set `maxExpiration`. The node was started without its settings.
+    is_max_ttl_stated: bool,
 }
 
 impl UserNode {
-    pub(super) fn wrap(node: &Arc<dyn Node>, env: &Arc<dyn Env>) -> Arc<dyn Node> {
+    pub(super) fn wrap(node: &Arc<dyn Node>, env: &Arc<dyn Env>, is_max_ttl_stated: bool) -> Arc<dyn Node> {
         Arc::new(Self {
             node: Arc::clone(node),
             env: Arc::clone(env),
             address: node.address().into(),
             abilities: node.abilities(),
             incarnation: Mutex::new(None),
+            is_max_ttl_stated,
         })
     }
 
@@ -125,14 +128,19 @@ impl NodeWrapper for UserNode {
         // Allow no deduction from the validity, because a wrapper that builds its own grant from the
         // public fields would lose it.
         let leeway = Duration::ZERO;
+        let is_max_ttl_stated = self.is_max_ttl_stated;
         let request = match request {
             NodeRequest::Acquire(request, to) => {
-                NodeRequest::Acquire(AcquireRequest { leeway, ..request }, self.guard_callback(to))
+                let request = AcquireRequest { leeway, is_max_ttl_stated, ..request };
+                NodeRequest::Acquire(request, self.guard_callback(to))
             }
             NodeRequest::Extend(request, to) => {
-                NodeRequest::Extend(ExtendRequest { leeway, ..request }, self.guard_callback(to))
+                let request = ExtendRequest { leeway, is_max_ttl_stated, ..request };
+                NodeRequest::Extend(request, self.guard_callback(to))
             }
-            NodeRequest::Raise(request, to) => NodeRequest::Raise(request, self.guard_callback(to)),
+            NodeRequest::Raise(request, to) => {
+                NodeRequest::Raise(RaiseRequest { is_max_ttl_stated, ..request }, self.guard_callback(to))
+            }
             NodeRequest::Release(request, to) => NodeRequest::Release(request, self.guard_callback(to)),
         };
 

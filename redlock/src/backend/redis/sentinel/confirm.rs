@@ -45,18 +45,25 @@ enum Write {
 pub(super) struct Vote {
     ttl: Duration,
     leeway: Duration,
+    is_max_ttl_stated: bool,
     write: Write,
     notice: Option<ReplyNotice>,
 }
 
 impl Vote {
-    pub(super) fn of_grant(ttl: Ttl, leeway: Duration) -> Self {
-        Self { ttl: ttl.get(), leeway, write: Write::Grant, notice: None }
+    pub(super) fn of_grant(ttl: Ttl, leeway: Duration, is_max_ttl_stated: bool) -> Self {
+        Self { ttl: ttl.get(), leeway, is_max_ttl_stated, write: Write::Grant, notice: None }
     }
 
     pub(super) fn of_renewal(request: &ExtendRequest) -> Self {
         let notice = request.notice.clone();
-        Self { ttl: request.ttl.get(), leeway: request.leeway, write: Write::Renewal, notice }
+        Self {
+            ttl: request.ttl.get(),
+            leeway: request.leeway,
+            is_max_ttl_stated: request.is_max_ttl_stated,
+            write: Write::Renewal,
+            notice,
+        }
     }
 }
 
@@ -115,11 +122,12 @@ pub(super) fn send(
     callback: ReplyTo<Reply>,
     send: impl FnOnce(ReplyTo<Reply>),
 ) {
-    let Vote { ttl, leeway, write, notice } = vote;
+    let Vote { ttl, leeway, is_max_ttl_stated, write, notice } = vote;
     let state_for_reply = Arc::clone(state);
     let connection = Arc::clone(&session.connection);
     let timeout = give_up_at.unwrap_or_default().saturating_since(state.node.env.now());
-    let proof = NeededProof::of(state, session, ttl, leeway, proof_timeout(state, timeout));
+    let proof =
+        NeededProof::of(state, session, ttl, leeway, is_max_ttl_stated, proof_timeout(state, timeout));
     let pipelined_check = Arc::new(OnceLock::new());
     let known_check = Arc::clone(&pipelined_check);
 
@@ -227,7 +235,8 @@ pub(super) async fn confirm_as_renewal(
     ttl: Ttl,
     leeway: Duration,
 ) -> Result<(), Fault> {
-    let proof = NeededProof::of(state, session, ttl.get(), leeway, proof_timeout(state, Duration::ZERO));
+    let proof =
+        NeededProof::of(state, session, ttl.get(), leeway, false, proof_timeout(state, Duration::ZERO));
     confirm(state, session, Write::Renewal, ttl.get(), proof).await
 }
 

@@ -46,12 +46,14 @@ impl NeededProof {
         session: &Session,
         ttl: Duration,
         leeway: Duration,
+        request_states_max_ttl: bool,
         timeout: Duration,
     ) -> Option<Self> {
+        let is_max_ttl_stated = request_states_max_ttl || state.node.config.is_max_ttl_stated;
         let now = state.node.env.now();
         let patience = timeout / 8 * 7;
         Some(Self {
-            as_of: proof_needed(now, ttl, max_ttl(session)?, state.node.config.is_max_ttl_stated),
+            as_of: proof_needed(now, ttl, max_ttl(session)?, is_max_ttl_stated),
             leeway_ends_at: now.saturating_add(leeway),
             patience,
             give_up_at: Some(now.saturating_add(patience)),

@@ -154,12 +154,16 @@ fn only_a_stated_longest_ttl_allows_an_older_proof() {
         patient().redis(by_sentinels(&group)).ttl(Duration::from_secs(30)).renew_at_most(Duration::ZERO);
     let stated = block_on(builder.clone().max_ttl(LONG).build()).unwrap();
     let adopted = block_on(builder.build()).unwrap();
+    let with_own_node = patient().node(start(by_sentinels(&group).restart_guard(true)));
+    let with_own_node = block_on(with_own_node.ttl(Duration::from_secs(30)).max_ttl(LONG).build()).unwrap();
     assert_grants_and_renews(&stated);
+    assert_grants_and_renews(&with_own_node);
     assert_grants_and_renews(&adopted);
 
     kill_replicas(&group, 1);
     kill_sentinels(&group, 2);
     assert_grants_and_renews(&stated);
+    assert_grants_and_renews(&with_own_node);
     assert_lacks_proof(&adopted);
 }
 
