@@ -24,9 +24,10 @@ impl RedisConfig {
     /// [`password`](RedisConfig::password) apply to the master. [`port`](RedisConfig::port) has no
     /// effect.
     ///
-    /// One sentinel is enough, because the node asks it for the others. The whole list is best,
-    /// because locks resume after a failover only once most of the listed sentinels reply. Give all
-    /// clients the same list.
+    /// One sentinel works, because the node asks it for the others. The whole list is best, because
+    /// after a failover, locks can wait until most of the listed sentinels reply. A shorter list is
+    /// safe only if the sentinels keep their state across restarts, or their `quorum` is a majority
+    /// and the user may run `SENTINEL MASTER`. Give all clients the same list.
     ///
     /// All sentinels are asked at every connection attempt, and periodically while connected. The
     /// node connects to the master that most of them name, and uses it only if the server confirms
@@ -44,10 +45,10 @@ impl RedisConfig {
     /// until any lost ones have expired, so a failover blocks locking for `maxExpiration`. Without
     /// the guard, a lock can have two holders for up to its TTL.
     ///
-    /// In either case, a replaced master that is still running, but cut off from its replicas,
-    /// keeps granting locks to clients that can reach only that master (split brain). If that must
-    /// not happen, use a quorum of independent masters ([`nodes`](crate::LocksBuilder::nodes)), or
-    /// have the protected resource check fencing tokens.
+    /// Without the guard, a replaced master that is still running, but cut off from its replicas,
+    /// also keeps granting locks to clients that can reach only that master (split brain). If that
+    /// must not happen, keep the guard on, use a quorum of independent masters
+    /// ([`nodes`](crate::LocksBuilder::nodes)), or have the resource check fencing tokens.
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;
