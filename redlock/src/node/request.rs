@@ -34,6 +34,7 @@ pub struct AcquireRequest {
     pub(crate) leeway: Duration,
     /// Tells a node that the program has started itself that the client has set `maxExpiration`.
     /// Any other node knows that from its configuration.
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Sentinel needs a proof"))]
     pub(crate) is_max_ttl_stated: bool,
 }
 
@@ -65,6 +66,7 @@ pub struct ExtendRequest {
     /// See [`AcquireRequest::leeway`].
     pub(crate) leeway: Duration,
     /// See [`AcquireRequest::is_max_ttl_stated`].
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Sentinel needs a proof"))]
     pub(crate) is_max_ttl_stated: bool,
 }
 
@@ -87,6 +89,7 @@ pub struct RaiseRequest {
     /// See [`AcquireRequest::leeway`]. A raise gains no validity, so its deduction has no effect.
     pub(crate) leeway: Duration,
     /// See [`AcquireRequest::is_max_ttl_stated`].
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Sentinel needs a proof"))]
     pub(crate) is_max_ttl_stated: bool,
 }
 
