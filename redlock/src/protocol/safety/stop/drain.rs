@@ -12,8 +12,8 @@
 //! more than half of the timeout.
 //!
 //! A running step may take further locks, but so may every other job in its `run` or task. The steps
-//! that follow from such a lock are *follow-ups*. They may belong to new work, so they must end in
-//! time even in the first half, unless a step of a `run` is around them.
+//! that follow from such a lock are *follow-ups*. They may belong to new work, so in the second
+//! half they must end in time, unless a step of a `run` is around them.
 
 use std::time::Duration;
 
@@ -95,8 +95,8 @@ impl Draining {
         let Some(drain) = self.drain else { return Instant::NEVER };
 
         match nesting {
-            Nesting::None | Nesting::InTask if is_follow_up => drain.deadline.saturating_sub(longest),
             Nesting::None => drain.too_late_for(longest),
+            Nesting::InTask if is_follow_up => drain.too_late_for(longest),
             Nesting::InTask | Nesting::InRun => drain.deadline,
         }
     }

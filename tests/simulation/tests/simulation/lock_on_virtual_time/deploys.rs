@@ -147,14 +147,14 @@ fn job_beside_a_step_of_a_guard_starts_only_if_its_time_fits() {
     let client = &world.client();
     let backup = world.acquire(client, "backup", 10 * SECOND);
 
-    let jobs = [1, 5, 9].map(|start| async move {
+    let jobs = [1, 5, 11].map(|start| async move {
         world.sim.sleep(start * SECOND).await;
         let order = client.locks.lock(format!("order:{start}")).acquire().await.unwrap();
         let step = order.long_step(15 * SECOND).await?;
         world.after(14 * SECOND, || step.done()).await;
         Ok(())
     });
-    let backup = async move { Effects::default().in_step(world, &backup, 10 * SECOND).await };
+    let backup = async move { Effects::default().in_step(world, &backup, 14 * SECOND).await };
 
     let ((_, jobs), report) = deploy(world, client, join(backup, join_all(jobs)));
     assert_eq!((jobs, report.open_guards), (vec![Ok(()), Ok(()), Err(StepError::StopRequested)], 0));

@@ -48,8 +48,8 @@ fn part_of_a_running_step_may_begin_until_the_deadline_but_a_follow_up_must_fit(
         (Nesting::InRun, false, 4_000),
         (Nesting::InRun, true, 4_000),
         (Nesting::InTask, false, 4_000),
-        (Nesting::InTask, true, 1_000),
-        (Nesting::None, true, 1_000),
+        (Nesting::InTask, true, 2_000),
+        (Nesting::None, true, 2_000),
     ];
     for (nesting, is_follow_up, refused_from) in cases {
         let request = StepRequest { nesting, is_follow_up, ..request_for(3_000) };
