@@ -9,7 +9,7 @@
 //! reader is spared only if it is a known logger, or if a script has started it for its own stderr.
 //!
 //! After a script has succeeded, its output is complete. Any reader is then spared that only waits
-//! for a `sleep` or a daemon to close the pipe.
+//! for a `sleep` to close the pipe.
 
 use rustix::process::Signal;
 

@@ -108,8 +108,9 @@ impl Supervisor<'_> {
     }
 
     fn terminate(&mut self, scope: Scope) {
+        let mut idle_readers = Vec::new();
         if scope == Scope::Orphans && self.lifecycle.has_succeeded_by_itself() {
-            self.tree.record_readers_with_complete_input();
+            idle_readers = self.tree.record_readers_with_complete_input();
         }
 
         let processes = match scope {
@@ -119,7 +120,8 @@ impl Supervisor<'_> {
         };
 
         // The group of a process is unknown once it has died.
-        if processes.iter().any(|process| self.tree.is_work(process)) {
+        let is_idle = |process: &Process| idle_readers.iter().any(|reader| reader.is(process));
+        if processes.iter().any(|process| self.tree.is_work(process) && !is_idle(process)) {
             self.handle(Event::WorkStopped);
         }
 

@@ -180,10 +180,16 @@ impl Tree {
 
     /// Counts the readers that only wait for the end of their input among those of a log. Call it
     /// only if the command has succeeded, because its output may otherwise be truncated.
-    pub(super) fn record_readers_with_complete_input(&mut self) {
+    ///
+    /// Returns all readers that do not count as work. Those behind a daemon are stopped with it, because it
+    /// may still be writing data.
+    pub(super) fn record_readers_with_complete_input(&mut self) -> Vec<Process> {
         let tree = self.processes();
-        let readers = log_readers::find_with_complete_input(&tree, |process| self.is_work(process));
+        let readers = log_readers::find_with_complete_input(&tree, |process| process.program != "sleep");
         self.log_readers.extend(readers.into_iter().cloned());
+
+        let idle = log_readers::find_with_complete_input(&tree, |process| self.is_work(process));
+        idle.into_iter().cloned().collect()
     }
 
     fn is_log_reader(&self, process: &Process) -> bool {

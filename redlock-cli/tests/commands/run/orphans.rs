@@ -164,7 +164,7 @@ fn stopped_daemon_keeps_the_success() {
     ];
 
     for (name, process) in cases.map(|(name, script)| (name, Process::start(job(name, script)))) {
-        process.finish().exits(0).reports("left processes running: tail");
+        process.finish().exits(0).reports("tail (pid");
         finish(job(name, "true")).exits(1);
     }
 }
