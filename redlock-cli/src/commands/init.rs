@@ -121,7 +121,10 @@ impl Args {
 
         // An ensemble keeps no marker, but its state has the configured value.
         let configured = states.iter().filter_map(|state| stored_max_ttl(state.status)).max();
-        Ok(stored.or(configured).or(self.source.stated_max_ttl()?).unwrap_or(DEFAULT_MAX_TTL))
+        let own = configured.or(self.source.stated_max_ttl()?).unwrap_or_default();
+
+        // The holders may have had the default, which `init` is about to lower.
+        Ok(stored.unwrap_or(own.max(DEFAULT_MAX_TTL)))
     }
 }
 
