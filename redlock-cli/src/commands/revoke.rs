@@ -69,7 +69,9 @@ impl Args {
         let builder = self.source.builder()?;
         let locks = match builder.clone().build().await {
             // Fewer nodes than a quorum may be enough to stop a holder.
-            Err(BuildError::NoQuorum { .. }) => builder.start_without_quorum().build().await?,
+            Err(BuildError::NoQuorum { .. } | BuildError::Preflight { .. }) => {
+                builder.start_without_quorum().build().await?
+            }
             built => built?,
         };
 

@@ -3,7 +3,7 @@
 use redlock::testing::servers::RedisFleet;
 
 use crate::processes::is_alive;
-use crate::support::{Process, finish, fleet, on, quick, side_by_side};
+use crate::support::{Process, evict, finish, fleet, on, quick, side_by_side};
 
 #[test]
 fn revoked_command_ends_and_the_next_runs() {
@@ -59,6 +59,15 @@ fn advice_to_force_frees_a_long_lock_and_a_long_permit() {
         holder.finish().exits(75);
         finish(call(&[&["run", "-w", "30"], slots, &["a", "true"]])).exits(0);
     });
+}
+
+#[test]
+fn revocation_is_tried_although_one_node_evicts_and_another_is_down() {
+    let fleet = fleet(3);
+    evict(fleet.server(1));
+    fleet.server(2).kill();
+
+    finish(on(&fleet, &["revoke", "a"])).exits(69);
 }
 
 #[test]
