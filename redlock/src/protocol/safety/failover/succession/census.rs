@@ -79,9 +79,10 @@ impl<A: PartialEq> Census<A> {
     /// The number of all sentinels. It includes those that are down, because a sentinel that is
     /// gone looks like one beyond a partition.
     pub(super) fn size(&self) -> usize {
-        // Such sentinels may be cut off from the others, so count them as a minority.
+        // Such sentinels may be cut off from the others, so count them as a minority. Go by the
+        // quorum, because two that have just started do not know each other yet.
         if self.is_below_quorum() {
-            return 2 * self.reported.max(1) + 1;
+            return 2 * (self.quorum - 1).clamp(1, MIN_GROUP - 1) + 1;
         }
 
         self.listed.max(self.reported).max(1)

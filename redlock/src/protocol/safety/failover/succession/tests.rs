@@ -305,15 +305,16 @@ fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
 
 #[test]
 fn minority_that_has_lost_its_state_proves_nothing() {
-    // The sentinels that reply know only each other, and no replica.
-    for (listed, replying, quorum, is_believed) in [
-        (1, 1, 2, false),
-        (2, 1, 2, false),
-        (1, 2, 3, false),
-        (3, 1, 1, false),
-        (1, 1, 1, true),
-        (2, 2, 2, true),
-        (1, 3, 9, true),
+    // The sentinels that reply know at most each other, and no replica.
+    for (listed, replying, known, quorum, is_believed) in [
+        (1, 1, 1, 2, false),
+        (2, 1, 1, 2, false),
+        (1, 2, 2, 3, false),
+        (2, 2, 1, 3, false),
+        (3, 1, 1, 1, false),
+        (1, 1, 1, 1, true),
+        (2, 2, 2, 2, true),
+        (1, 3, 3, 9, true),
     ] {
         let mut client = Succession::default();
         client.connect(vec![OLD], listed, at(0));
@@ -321,7 +322,7 @@ fn minority_that_has_lost_its_state_proves_nothing() {
             client.record_naming(Naming {
                 sentinel: sentinel.to_string(),
                 is_listed: true,
-                group_size: replying,
+                group_size: known,
                 quorum: Some(quorum),
                 master: OLD,
                 replicas: Some(Vec::new()),
@@ -332,7 +333,7 @@ fn minority_that_has_lost_its_state_proves_nothing() {
 
         let results =
             [proves(&client, 0), proves(&client, 10), client.may_get_marker(&Protections::default())];
-        assert_eq!(results, [is_believed; 3], "{listed} {replying} {quorum}");
+        assert_eq!(results, [is_believed; 3], "{listed} {replying} {known} {quorum}");
     }
 }
 
