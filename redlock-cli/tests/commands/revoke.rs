@@ -67,7 +67,7 @@ fn revocation_is_tried_although_one_node_evicts_and_another_is_down() {
     evict(fleet.server(1));
     fleet.server(2).kill();
 
-    finish(on(&fleet, &["revoke", "a"])).exits(69);
+    finish(on(&fleet, &["revoke", "a"])).exits(78).reports("a was not revoked");
 }
 
 #[test]
