@@ -73,7 +73,7 @@ const ALL: &[&str] = &[
     "a crash in a long step",
     "a key restored in a long step",
     "a step defers a cancellation",
-    "an inner step defers a cancellation",
+    "an inner step cancelled at the outer margin",
     "a step acquires in a shutdown",
     "a step refused by a shutdown",
     "a transfer of a leader done in a shutdown",
@@ -330,8 +330,8 @@ fn of_stopping(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
 
     let is_out_of_time = hold.held.remaining() <= scene.reserve_of(hold);
     Some(match event {
-        Event::Polled { .. } if is_out_of_time && hold.inner_steps.running().is_some() => {
-            "an inner step defers a cancellation"
+        Event::Cancelled { .. } if is_out_of_time && hold.inner_steps.running().is_some() => {
+            "an inner step cancelled at the outer margin"
         }
         Event::Polled { .. } if is_out_of_time => "a step defers a cancellation",
         Event::Cancelled { .. } if is_out_of_time && hold.clean_up.is_some() => "a clean-up cancelled",

@@ -61,7 +61,12 @@ const FEATURES: &[Sample] = &[
     (&["Steps"], &[], 2, &["a step of work"]),
     (&["StatedSteps"], &[], 2, &["a step abandoned"]),
     (&["LongSteps", "Partition"], &[78], 2, &["a long step done"]),
-    (&["Transfers"], &[106], 2, &["a step acquires in a shutdown"]),
+    (
+        &["Transfers"],
+        &[106, 105],
+        2,
+        &["a step acquires in a shutdown", "an inner step cancelled at the outer margin"],
+    ),
     (&["Schedule"], &[], 2, &["a scheduled job starts"]),
     (&["CleanUps", "Partition"], &[496], 2, &["a clean-up cancelled"]),
     (&["TakeoverDelay", "Elect"], &[65], 2, &["work cut short with a takeover delay"]),
