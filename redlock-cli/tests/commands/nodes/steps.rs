@@ -85,7 +85,8 @@ fn node_that_cannot_be_closed_fails_the_step() {
 #[test]
 fn evicting_server_is_not_added() {
     let fleet = start(2, 1);
-    let (old, new) = (fleet.server(1).address(), fleet.server(2).url());
+    let old = fleet.server(1).address();
+    let new = fleet.server(2).url();
     crate::support::evict(fleet.server(2));
     for words in [&["add", &new, "--yes"][..], &["replace", &old, &new, "--yes"]] {
         run(&fleet, &[0, 1], 0, words).exits(78).reports("nothing was changed").reports("allkeys-lru");

@@ -177,7 +177,8 @@ fn workers_of_a_pool_do_not_keep_each_other_going() {
     for is_guard in [false, true] {
         let world = &World::new(3);
         let client = world.client();
-        let (locks, started) = (&client.locks, world.sim.now());
+        let locks = &client.locks;
+        let started = world.sim.now();
 
         deploy(world, &client, async {
             if is_guard {
