@@ -16,7 +16,7 @@ mod stopping;
 use super::*;
 use crate::protections::Protections;
 use crate::protocol::safety::session::{KeyEffect, RoundId, VoteEvent};
-use crate::protocol::safety::stop::{Check, Cutoff, Nesting, WorkEvent};
+use crate::protocol::safety::stop::{Check, Cutoff, WorkEvent};
 use crate::protocol::{DriftFactor, Quorum, StepError, Vote};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -105,7 +105,7 @@ const fn request_for(millis: u64) -> StepRequest {
     StepRequest {
         longest: Duration::from_millis(millis),
         has_token: true,
-        nesting: Nesting::None,
+        is_nested: false,
         is_follow_up: false,
         may_wait: false,
     }

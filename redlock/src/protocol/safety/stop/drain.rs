@@ -10,10 +10,6 @@
 //! Stated times are worst cases, so refusing steps from the start would interrupt work that needs
 //! only a moment. A step that begins before the halfway point ends in time unless it really takes
 //! more than half of the timeout.
-//!
-//! A running step may take further locks, but so may every other job in its `run` or task. The steps
-//! that follow from such a lock are *follow-ups*. They may belong to new work, so in the second
-//! half they must end in time, unless a step of a `run` is around them.
 
 use std::time::Duration;
 
@@ -52,16 +48,6 @@ impl Drain {
     }
 }
 
-/// Whether a step is part of a running step of another lock, which must be able to finish.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Nesting {
-    None,
-    /// Its task has begun a step of a guard. That step may have moved to another task since.
-    InTask,
-    /// A `run` that is polling it has a running step.
-    InRun,
-}
-
 /// The effect of a shutdown on the work of one hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Draining {
@@ -91,14 +77,10 @@ impl Draining {
 
     /// The time from which a step is refused. One that is part of a running step only has to begin
     /// before the deadline, because a refusal would leave that step half done.
-    pub(crate) fn refuses_from(&self, longest: Duration, nesting: Nesting, is_follow_up: bool) -> Instant {
+    pub(crate) fn refuses_from(&self, longest: Duration, is_nested: bool) -> Instant {
         let Some(drain) = self.drain else { return Instant::NEVER };
 
-        match nesting {
-            Nesting::None => drain.too_late_for(longest),
-            Nesting::InTask if is_follow_up => drain.too_late_for(longest),
-            Nesting::InTask | Nesting::InRun => drain.deadline,
-        }
+        if is_nested { drain.deadline } else { drain.too_late_for(longest) }
     }
 
     pub(super) fn too_late_for(&self, time: Duration) -> Instant {

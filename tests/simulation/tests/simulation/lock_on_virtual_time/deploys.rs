@@ -142,22 +142,41 @@ fn late_step_on_another_guard_is_admitted_within_a_running_step() {
 }
 
 #[test]
-fn job_beside_a_step_of_a_guard_starts_only_if_its_time_fits() {
+fn loop_of_transfers_ends_between_two_of_them() {
+    for is_guard in [false, true] {
+        let world = &World::new(3);
+        let client = world.client();
+        let locks = &client.locks;
+        let effects = &Effects::default();
+
+        // The sixth transfer debits before the halfway point, and credits after it.
+        let transfers = async |held: &Held| while transfer(world, locks, held, effects).await.is_ok() {};
+        let (_, report) = deploy(world, &client, async {
+            if is_guard {
+                return transfers(&locks.lock("a").acquire().await.unwrap()).await;
+            }
+            locks.lock("a").run(|held| async move { transfers(&held).await }).await.unwrap();
+        });
+        assert_eq!((effects.counts(), report.open_guards), ((12, 12), 0));
+    }
+}
+
+#[test]
+fn jobs_beside_a_step_of_a_guard_end_in_time() {
     let world = &World::new(3);
     let client = &world.client();
     let backup = world.acquire(client, "backup", 10 * SECOND);
+    let effects = &Effects::default();
 
-    let jobs = [1, 5, 11].map(|start| async move {
+    let jobs = [1, 9, 11].map(|start| async move {
         world.sim.sleep(start * SECOND).await;
-        let order = client.locks.lock(format!("order:{start}")).acquire().await.unwrap();
-        let step = order.long_step(15 * SECOND).await?;
-        world.after(14 * SECOND, || step.done()).await;
-        Ok(())
+        let order = client.locks.lock(format!("order:{start}"));
+        order.run(|held| async move { effects.in_step(world, &held, 10 * SECOND).await }).await
     });
-    let backup = async move { Effects::default().in_step(world, &backup, 14 * SECOND).await };
+    let backup = async move { effects.in_step(world, &backup, 10 * SECOND).await };
 
-    let ((_, jobs), report) = deploy(world, client, join(backup, join_all(jobs)));
-    assert_eq!((jobs, report.open_guards), (vec![Ok(()), Ok(()), Err(StepError::StopRequested)], 0));
+    let (_, report) = deploy(world, client, join(backup, join_all(jobs)));
+    assert_eq!((effects.counts(), report.open_guards), ((3, 3), 0));
 }
 
 /// Four workers each lock an order, and take a step on it and on `outer`.

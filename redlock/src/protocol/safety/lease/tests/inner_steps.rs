@@ -79,7 +79,7 @@ fn no_inner_step_starts_once_the_cancellation_is_due() {
 
 #[test]
 fn running_step_may_always_take_inner_steps() {
-    let nested = StepRequest { nesting: Nesting::InRun, ..request_for(1_000) };
+    let nested = StepRequest { is_nested: true, ..request_for(1_000) };
     assert_eq!(with(&RETIRED).admit_step(0, StepKind::Inner, nested, at(3_000), at(2_000)), Ok(()));
 }
 

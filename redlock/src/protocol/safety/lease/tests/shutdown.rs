@@ -43,16 +43,9 @@ fn long_step_waits_no_longer_than_it_could_begin() {
 }
 
 #[test]
-fn part_of_a_running_step_may_begin_until_the_deadline_but_a_follow_up_must_fit() {
-    let cases = [
-        (Nesting::InRun, false, 4_000),
-        (Nesting::InRun, true, 4_000),
-        (Nesting::InTask, false, 4_000),
-        (Nesting::InTask, true, 2_000),
-        (Nesting::None, true, 2_000),
-    ];
-    for (nesting, is_follow_up, refused_from) in cases {
-        let request = StepRequest { nesting, is_follow_up, ..request_for(3_000) };
+fn part_of_a_running_step_may_begin_until_the_deadline() {
+    for (is_nested, refused_from) in [(true, 4_000), (false, 2_000)] {
+        let request = StepRequest { is_nested, is_follow_up: true, ..request_for(3_000) };
         let begin = |millis| {
             with(&[drain(4_000)]).admit_step(0, StepKind::Short, request, at(millis + 3_000), at(millis))
         };
