@@ -79,19 +79,25 @@ impl<A: PartialEq> Census<A> {
     /// The number of all sentinels. It includes those that are down, because a sentinel that is
     /// gone looks like one beyond a partition.
     pub(super) fn size(&self) -> usize {
-        // Such sentinels may be cut off from the others, so count them as a minority. Go by the
-        // quorum, because two that have just started do not know each other yet.
+        // Such sentinels may be cut off from the others, so count them as a minority.
         if self.is_below_quorum() {
-            return 2 * (self.quorum - 1).clamp(1, MIN_GROUP - 1) + 1;
+            return self.size_by_quorum();
         }
 
         self.listed.max(self.reported).max(1)
     }
 
-    /// Whether the sentinels know too few others to start a failover. A group or list of the usual
-    /// size is believed anyway, because a high quorum is also a way to suspend failovers.
+    /// Whether the sentinels know too few others to start a failover, and the list does not make
+    /// them a minority. A group of the usual size is believed anyway, because a high quorum is also
+    /// a way to suspend failovers.
     pub(super) fn is_below_quorum(&self) -> bool {
-        self.reported < self.quorum && self.listed.max(self.reported) < MIN_GROUP
+        self.reported < self.quorum.min(MIN_GROUP) && self.listed < self.size_by_quorum()
+    }
+
+    /// The smallest group in which sentinels below their quorum are a minority. It goes by the
+    /// quorum, because two that have just started do not know each other yet.
+    fn size_by_quorum(&self) -> usize {
+        2 * self.quorum.clamp(2, MIN_GROUP) - 1
     }
 
     pub(super) fn record(&mut self, naming: Naming<A>) {

@@ -311,9 +311,12 @@ fn minority_that_has_lost_its_state_proves_nothing() {
         (2, 1, 1, 2, false),
         (1, 2, 2, 3, false),
         (2, 2, 1, 3, false),
+        (3, 2, 2, 3, false),
+        (4, 2, 2, 3, false),
         (3, 1, 1, 1, false),
         (1, 1, 1, 1, true),
         (2, 2, 2, 2, true),
+        (3, 3, 1, 3, true),
         (1, 3, 3, 9, true),
     ] {
         let mut client = Succession::default();
