@@ -18,6 +18,8 @@ use crate::supervise::system::process::Process;
 const STDIN: i32 = 0;
 const STDOUT: i32 = 1;
 const STDERR: i32 = 2;
+/// The descriptors in which bash keeps the pipe of a `>(...)` until its command has ended.
+const SUBSTITUTIONS: [i32; 4] = [63, 62, 61, 60];
 
 /// Programs that only copy their input, so that it does no harm if the input ends early.
 const LOGGERS: [&str; 4] = ["tee", "logger", "ts", "systemd-cat"];
@@ -107,7 +109,16 @@ fn stderr_readers<'a>(
 
 /// Whether the parent of a reader is a shell with this stderr, as after `exec > >(filter) 2>&1`.
 fn is_stderr_of_script(tree: &[Process], reader: &Process, input: Pipe) -> bool {
-    reader.parent_in(tree).is_some_and(|parent| parent.is_shell() && parent.pipe(STDERR) == Some(input))
+    let Some(parent) = reader.parent_in(tree) else { return false };
+    parent.is_shell() && parent.pipe(STDERR) == Some(input) && !is_output_of_one_command(parent, input)
+}
+
+/// Whether the pipe is that of `./dump > >(./upload) 2>&1`. The reader is then a child of `dump`
+/// too, but it is a part of a pipeline.
+fn is_output_of_one_command(writer: &Process, pipe: Pipe) -> bool {
+    // The third copy is stdout, which a shell moves elsewhere during a step with a redirection.
+    let copies = writer.output_pipes().into_iter().filter(|&output| output == pipe).count();
+    copies >= 3 && SUBSTITUTIONS.into_iter().any(|descriptor| writer.pipe(descriptor) == Some(pipe))
 }
 
 fn is_shared_with_parent(tree: &[Process], process: &Process, pipe: Pipe) -> bool {

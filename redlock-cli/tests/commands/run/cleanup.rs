@@ -122,9 +122,23 @@ fn log_reader_outlives_the_trap_of_a_step() {
 #[cfg(linux_side)] // Only `/proc` tells the background jobs of a script from its steps.
 fn reader_of_data_is_stopped_before_its_input_ends() {
     let upload = "(read line; echo $line; cat >/dev/null; echo published)";
-    for rest in [format!("| {upload}"), format!("| tee copy | {upload}"), format!("2>&1 | {upload}")] {
+    for rest in [
+        format!("| {upload}"),
+        format!("| tee copy | {upload}"),
+        format!("2>&1 | {upload}"),
+        format!("> >( {upload} ) 2>&1"),
+    ] {
         assert_eq!(output_of_stopped_pipeline(&rest), "", "{rest}");
     }
+}
+
+#[test]
+#[cfg(linux_side)] // Only `/proc` shows the pipes.
+fn reader_of_data_is_stopped_while_its_writer_has_redirected_a_step() {
+    let sandbox = Sandbox::new();
+    sandbox.write("dump", &format!("{TRAP}; sh -c 'echo ready >&3; exec sleep 1000' >/dev/null"));
+    let script = "trap exit TERM; dash dump 3>&1 > >(cat >/dev/null; echo published) 2>&1";
+    assert_eq!(output_after_a_failed_check(&sandbox, &["bash", "-c", script]), "");
 }
 
 #[test]
