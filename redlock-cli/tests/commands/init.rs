@@ -206,11 +206,16 @@ fn settings_do_not_change_beside_a_lock() {
 
 #[test]
 fn change_follows_the_end_of_the_last_lock() {
-    let fleet = fleet_with_lock("300");
-    let running = Process::start(listing_init(&fleet, &["--max-ttl", "30"]));
-    running.wait_for_stderr("waiting up to 300 s");
-    fleet.server(2).command(&["DEL", "redlock:nightly"]).unwrap();
-    running.finish().exits(0).prints("maxExpiration 30s");
+    // Without a marker, the holder may have the default, although the new value is shorter.
+    let unmarked = RedisFleet::start(3).unwrap();
+    unmarked.server(2).command(&["SET", "redlock:nightly", "somebody", "PX", "600000"]).unwrap();
+
+    for (fleet, max_ttl, wait) in [(fleet_with_lock("300"), "30", 300), (unmarked, "5", 30)] {
+        let running = Process::start(listing_init(&fleet, &["--max-ttl", max_ttl]));
+        running.wait_for_stderr(&format!("waiting up to {wait} s"));
+        fleet.server(2).command(&["DEL", "redlock:nightly"]).unwrap();
+        running.finish().exits(0).prints(&format!("maxExpiration {max_ttl}s"));
+    }
 }
 
 #[test]
