@@ -171,5 +171,6 @@ mod tests {
         assert!(!starts(&[&[Misdirected], &[], &[]]));
 
         assert_eq!(count_votes(&facts(&[&[Eviction], &[Outage], &[]]), rules(3)), 1);
+        assert_eq!(count_votes(&facts(&[&[Eviction], &[], &[]]), rules(3)), 2);
     }
 }

@@ -1,10 +1,12 @@
-use super::force::{Countdown, has_only_leftovers, has_only_long_keys, leftovers, long_keys, max_validity};
+use super::force::{
+    Countdown, has_only_leftovers, has_only_long_keys, leftovers, long_keys, max_validity, validity_to_store,
+};
 use super::*;
 use crate::id::{MemoryStatus, NodeSetConfig, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::stamp::tests::{HOUR, stamp};
-use crate::protocol::safety::stamp::{Stamp, StampKind};
+use crate::protocol::safety::stamp::{Stamp, StampKind, UNKNOWN_VALIDITY};
 use crate::protocol::safety::tests::{OURS, admitted, quarantined};
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -469,6 +471,48 @@ fn validity_is_known_only_from_a_stamp_or_a_marker() {
     let mut snapshot = stamped(stamp(StampKind::Ttl), [0; 3]);
     snapshot.nodes[0] = stamped(longer, [0; 3]).nodes.swap_remove(0);
     assert_eq!(validity_in(&snapshot, 0), Some(300));
+}
+
+#[test]
+fn marker_in_quarantine_or_of_a_rejected_node_shows_no_validity() {
+    let mut snapshot = view("aaa");
+    snapshot.nodes[0].status = quarantined(1, OURS);
+    snapshot.nodes[1].status = admitted(2, OURS);
+    snapshot.nodes[1].rejection = Some(Rejection::Forgetful);
+    assert_eq!(validity_in(&snapshot, 0), None);
+}
+
+#[test]
+fn validity_stays_unknown_once_a_revoker_has_stored_that() {
+    for (kind, expected) in [(StampKind::Revoked, None), (StampKind::Ttl, Some(UNKNOWN_VALIDITY.as_secs()))] {
+        let mut snapshot = stamped(stamp(kind), [0; 3]);
+        let unknown = Stamp { max_validity: UNKNOWN_VALIDITY, ..stamp(kind) };
+        snapshot.nodes[0] = stamped(unknown, [0; 3]).nodes.swap_remove(0);
+        assert_eq!(validity_in(&snapshot, 0), expected, "{kind:?}");
+    }
+}
+
+#[test]
+fn tombstone_keeps_the_validity_of_a_stamp() {
+    let mut snapshot = view("aaa");
+    snapshot.nodes[0] = stamped(stamp(StampKind::Ttl), [0; 3]).nodes.swap_remove(0);
+
+    let stored = [Some(MAX_TTL), None].map(|known| validity_to_store(&snapshot, (&A).into(), known));
+    assert_eq!(stored, [Some(MAX_TTL), Some(UNKNOWN_VALIDITY)]);
+}
+
+#[test]
+fn tombstone_of_a_key_without_a_stamp_warns_of_markers_that_come_later() {
+    for (statuses, expected) in [
+        ([MemoryStatus::Unguarded; 2], None),
+        ([admitted(1, OURS), quarantined(2, OURS)], None),
+        ([MemoryStatus::Unknown, quarantined(2, OURS)], Some(UNKNOWN_VALIDITY)),
+        ([MemoryStatus::Unknown, MemoryStatus::Unmarked(None)], Some(UNKNOWN_VALIDITY)),
+    ] {
+        let mut snapshot = view("aaa");
+        [snapshot.nodes[0].status, snapshot.nodes[1].status] = statuses;
+        assert_eq!(validity_to_store(&snapshot, (&A).into(), Some(MAX_TTL)), expected, "{statuses:?}");
+    }
 }
 
 #[test]

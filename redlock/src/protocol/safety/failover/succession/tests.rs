@@ -92,6 +92,9 @@ fn age_of_the_proof_is_deducted_up_to_the_leeway() {
     client.named(&0, &OLD, None, at(100));
     let deductions = [99, 100, 101, 110, 111].map(|needed| deduction(&client, needed));
     assert_eq!(deductions, [Some(0), Some(0), Some(1), Some(10), None]);
+
+    let unchecked = Protections::without("no_successor").unwrap();
+    assert_eq!(client.deduction(at(111), leeway, &unchecked), Some(Duration::ZERO));
 }
 
 #[test]
@@ -306,18 +309,19 @@ fn new_client_of_a_minority_needs_a_list_of_the_replicas() {
 #[test]
 fn minority_that_has_lost_its_state_proves_nothing() {
     // The sentinels that reply know at most each other, and no replica.
-    for (listed, replying, known, quorum, is_believed) in [
-        (1, 1, 1, 2, false),
-        (2, 1, 1, 2, false),
-        (1, 2, 2, 3, false),
-        (2, 2, 1, 3, false),
-        (3, 2, 2, 3, false),
-        (4, 2, 2, 3, false),
-        (3, 1, 1, 1, false),
-        (1, 1, 1, 1, true),
-        (2, 2, 2, 2, true),
-        (3, 3, 1, 3, true),
-        (1, 3, 3, 9, true),
+    for (listed, replying, known, quorum, assumed, is_believed) in [
+        (1, 1, 1, 2, 3, false),
+        (2, 1, 1, 2, 3, false),
+        (1, 2, 2, 3, 5, false),
+        (2, 2, 1, 3, 5, false),
+        (3, 2, 2, 3, 5, false),
+        (4, 2, 2, 9, 5, false),
+        (3, 1, 1, 1, 3, false),
+        (3, 1, 1, 2, 3, false),
+        (1, 1, 1, 1, 1, true),
+        (2, 2, 2, 2, 2, true),
+        (3, 3, 1, 3, 5, true),
+        (1, 3, 3, 9, 3, true),
     ] {
         let mut client = Succession::default();
         client.connect(vec![OLD], listed, at(0));
@@ -336,7 +340,9 @@ fn minority_that_has_lost_its_state_proves_nothing() {
 
         let results =
             [proves(&client, 0), proves(&client, 10), client.may_get_marker(&Protections::default())];
-        assert_eq!(results, [is_believed; 3], "{listed} {replying} {known} {quorum}");
+        let case = format!("{listed} {replying} {known} {quorum}");
+        assert_eq!((client.sentinels(), results), (assumed, [is_believed; 3]), "{case}");
+        assert_eq!(client.are_sentinels_below_quorum(), assumed > listed.max(known), "{case}");
     }
 }
 

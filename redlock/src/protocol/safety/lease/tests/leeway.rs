@@ -85,7 +85,9 @@ fn offered_with(deduction: Duration) -> LeaseMachine {
 #[test]
 fn handoff_restores_the_whole_ttl_for_a_holder_that_needs_it() {
     let begin = |lease: &mut LeaseMachine, terms| lease.handle(Event::Begin(terms), at(0)).outcome;
-    assert_eq!(begin(&mut offered_with(SPARE), PLAIN), Outcome::Done);
+    for renew_limit in [None, Some(10 * SECOND)] {
+        assert_eq!(begin(&mut offered_with(SPARE), Terms { renew_limit, ..PLAIN }), Outcome::Done);
+    }
 
     let with_long_margin = Terms { stop_margin: 6 * SECOND, ..PLAIN };
     let without_renewals = Terms { renew_limit: Some(Duration::ZERO), ..PLAIN };

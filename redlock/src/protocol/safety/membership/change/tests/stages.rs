@@ -159,6 +159,16 @@ fn wait_is_repeated_if_a_node_was_open_at_its_start() {
 }
 
 #[test]
+fn node_that_is_open_at_two_attempts_ends_the_change() {
+    let plan = remove_third();
+    let closure = |configs| view(&plan, &serving(configs)).closure(at(0)).unwrap();
+    let earlier = closure(&[OPENED, CLOSED, CLOSED]);
+
+    assert_eq!(earlier.validate_after(&earlier), Err(Refusal::StillServing(vec![0])));
+    assert_eq!(closure(&[CLOSED, OPENED, CLOSED]).validate_after(&earlier), Ok(()));
+}
+
+#[test]
 fn floor_of_the_new_set_needs_all_replies_or_a_quorum_of_witnesses() {
     let plan = add_fourth();
     let closure = view(&plan, &serving(&[CLOSED; 4])).closure(at(0)).unwrap();
