@@ -91,7 +91,8 @@ fn renewal_triggers_no_attempt_by_waiters() {
     let fleet = RedisFleet::start(3).unwrap();
     let holder = connect(&fleet);
     let rival = client(&fleet);
-    let held = block_on(holder.lock("a").acquire()).unwrap();
+    // Each renewal of a longer lock would write its stamp with `SET`.
+    let held = block_on(holder.lock("a").ttl(Duration::from_secs(30)).acquire()).unwrap();
     eventually("each server has the lock", || fleet.iter().all(|server| !lock_keys(server).is_empty()));
 
     // The test asks for each renewal, because a stall would end a TTL that is short enough to wait
