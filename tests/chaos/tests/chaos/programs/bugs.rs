@@ -155,7 +155,8 @@ fn stall_finds_each_check_before_a_write() {
 }
 
 /// Foreign keys on two of five nodes leave each leader a bare majority, so a stall delays only one
-/// `DEL`.
+/// `DEL`. The three keys become stale at slightly different times. This client deletes them together,
+/// because no stall would be tried on a write that goes to a minority.
 #[test]
 #[ignore = "second tier: needs real time"]
 fn stall_that_delays_too_few_writes_is_repeated() {
@@ -164,9 +165,19 @@ fn stall_that_delays_too_few_writes_is_repeated() {
         for node in "${nodes[@]:0:2}"; do
             { echo SET job foreign NX >&4; read -r _ <&4; } 4<>"/dev/tcp/${node/://}"
         done
-        exec python3 "$0" deletes-stale-key --leader"#;
+        PYTHONPATH=${0%/*} exec python3 -B -c "$1" deletes-stale-key --leader"#;
+    let client = r#"
+import buggy_client
+
+def delete_together(client):
+    ttls = client.ask("PTTL", buggy_client.KEY)
+    if any(ttl in range(client.ttl_ms // 2) for ttl in ttls.values()):
+        client.ask("DEL", buggy_client.KEY, nodes=[node for node, ttl in ttls.items() if ttl != -1])
+
+buggy_client.Client.delete_stale_keys = delete_together
+buggy_client.main()"#;
     let options = "--for 3m --nodes 5 --faults stall,client-kill";
-    let mut run = Run::start(options, &["bash", "-c", script, CLIENT], &[]);
+    let mut run = Run::start(options, &["bash", "-c", script, CLIENT, client], &[]);
 
     run.wait_for_matches(" by DEL)", 2);
 }
