@@ -158,6 +158,7 @@ pub(crate) fn runbook_works_in_containers() {
         ("observe --once reports".to_owned(), 0, first.as_str()),
         ("init --yes".to_owned(), 0, "nothing was changed"),
         ("list".to_owned(), 0, "reports"),
+        ("man run".to_owned(), 0, ".TH"),
         (format!("run --once-per 1h -w {PATIENCE} nightly -- {JOB}"), 0, "redlock "),
         ("reset nightly".to_owned(), 0, ""),
         ("revoke nightly".to_owned(), 0, "nobody holds"),
