@@ -63,6 +63,9 @@ case ${1:?usage: tests/drills/sandbox.sh --prepare | COMMAND...} in
         mount -t tmpfs none /run
         export TMPDIR=/run
 
+        # The runner starts a Redis on loopback to learn which settings it has.
+        ip link set lo up
+
         # Each network has its own name server at this address. The resolver keeps its default
         # timeouts.
         replace_file /etc/resolv.conf "nameserver 192.0.2.53"
