@@ -16,6 +16,7 @@ pub struct MovedEnv {
     wall: AtomicI64,
     timer_delay: AtomicU64,
     stopped_at: OnceLock<Instant>,
+    spawned: AtomicU64,
 }
 
 impl MovedEnv {
@@ -26,6 +27,7 @@ impl MovedEnv {
             wall: AtomicI64::new(0),
             timer_delay: AtomicU64::new(0),
             stopped_at: OnceLock::new(),
+            spawned: AtomicU64::new(0),
         })
     }
 
@@ -55,6 +57,11 @@ impl MovedEnv {
         self.wall.fetch_add(micros, Ordering::SeqCst);
     }
 
+    /// The number of tasks that were started.
+    pub fn spawned(&self) -> u64 {
+        self.spawned.load(Ordering::SeqCst)
+    }
+
     fn ahead(&self) -> Duration {
         Duration::from_nanos(self.ahead.load(Ordering::SeqCst))
     }
@@ -79,6 +86,7 @@ impl Env for MovedEnv {
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.spawned.fetch_add(1, Ordering::SeqCst);
         self.real.spawn(task);
     }
 

@@ -13,7 +13,7 @@ use crate::backend::settings::typos;
 use crate::backend::settings::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
-use crate::node::{EnsembleNode, Node};
+use crate::node::{EnsembleNode, GuardGap, Node};
 use crate::protections::Protections;
 use crate::protocol::safety::replacement::QuarantineTimer;
 
@@ -182,6 +182,17 @@ impl NodeConfig {
     /// Whether this kind of node has no marker, so that each client times its quarantine.
     pub(super) fn times_its_quarantine(&self) -> bool {
         self.directory().is_some() || self.scheme().is_some_and(typos::is_ensemble)
+    }
+
+    /// Why the restart guard cannot protect the node, if its settings alone show that.
+    pub(super) fn guard_gap(&self) -> Option<GuardGap> {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(config) if config.is_cluster() => Some(GuardGap::Cluster),
+            #[cfg(feature = "memcached")]
+            Self::Memcached(config) if config.is_sharded() => Some(GuardGap::Shards),
+            _ => None,
+        }
     }
 
     /// The path of a directory of locks.

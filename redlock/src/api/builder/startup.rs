@@ -95,6 +95,11 @@ impl LocksBuilder {
         #[cfg(feature = "redis")]
         self.refuse_omitted_database()?;
 
+        // Most nodes connect as soon as they are started, and a refused client must not send a login.
+        for config in self.node_configs() {
+            unguardable::refuse_config(&config, settings)?;
+        }
+
         let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
         let mut ensembles = Vec::new();
         for (index, source) in self.nodes.iter().enumerate() {

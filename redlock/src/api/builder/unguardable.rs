@@ -1,6 +1,6 @@
 //! Refuses a node that the restart guard cannot protect, until the user turns the guard off.
 
-use super::BuildError;
+use super::{BuildError, NodeConfig};
 use crate::engine::settings::Settings;
 use crate::node::{GuardGap, Node};
 
@@ -17,8 +17,19 @@ pub(super) fn refuse(node: &dyn Node, settings: &Settings) -> Result<(), BuildEr
         return Ok(());
     };
 
-    let node = node.address().to_owned();
-    Err(BuildError::Unguardable { node, problem: problem(gap).to_owned(), remedy: remedy(gap) })
+    Err(refusal(node.address().to_owned(), gap))
+}
+
+/// As [`refuse`], for a node that has not been started.
+pub(super) fn refuse_config(config: &NodeConfig, settings: &Settings) -> Result<(), BuildError> {
+    match config.guard_gap() {
+        Some(gap) if settings.restart_guard => Err(refusal(config.address(), gap)),
+        _ => Ok(()),
+    }
+}
+
+fn refusal(node: String, gap: GuardGap) -> BuildError {
+    BuildError::Unguardable { node, problem: problem(gap).to_owned(), remedy: remedy(gap) }
 }
 
 fn problem(gap: GuardGap) -> &'static str {

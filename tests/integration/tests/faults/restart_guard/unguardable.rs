@@ -13,6 +13,7 @@ use redlock::testing::faulty::FaultyNode;
 use redlock::testing::real_env;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisCluster, RedisServer};
 use redlock::{BuildError, LocksBuilder, Protections};
+use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, patient, redis_config, steady_cluster};
 
 /// Checks that every way to connect fails with this cause, and that turning the guard off helps.
@@ -123,5 +124,21 @@ fn sharded_memcached_needs_the_guard_off() {
 
     for builder in [patient().memcached(config.clone()), patient().node(start_memcached(config))] {
         assert_needs_the_guard_off(builder, "several addrs");
+    }
+}
+
+#[test]
+fn configuration_is_refused_before_any_node_connects() {
+    let addresses = ["127.0.0.1:1", "127.0.0.1:2"];
+    let cluster = RedisConfig::cluster(addresses).unwrap();
+    let shards = MemcachedConfig::sharded(addresses).unwrap();
+    let after_another = patient().nodes(["memcached://127.0.0.1:3"]).memcached(shards.clone());
+
+    for builder in [patient().redis(cluster), patient().memcached(shards), after_another] {
+        let env = MovedEnv::new();
+        let error = builder.env(env.clone()).build_blocking().unwrap_err();
+
+        assert!(matches!(error, BuildError::Unguardable { .. }), "{error}");
+        assert_eq!(env.spawned(), 0, "{error}");
     }
 }
