@@ -25,13 +25,25 @@ impl Caller {
     }
 }
 
+/// What a task may begin during a shutdown because one of its steps is open. Each variant includes
+/// those before it.
+///
+/// A task's other jobs look like parts of that step. So a step that depends on another one admits
+/// less than that one does, or overlapping jobs would keep each other going.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Admits {
+    /// Steps on locks that were taken during the shutdown.
+    StepsOnNewLocks,
+    Acquisitions,
+    AllSteps,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OpenStep {
     /// The address of its lease, which tells the caller's locks apart.
     pub(crate) lease: usize,
     pub(crate) stated_end: Instant,
-    /// Whether a shutdown has admitted it only as a part of another step.
-    pub(crate) is_late: bool,
+    pub(crate) admits: Admits,
 }
 
 #[derive(Debug, Default)]

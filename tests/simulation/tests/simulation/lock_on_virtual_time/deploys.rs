@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures::future::{join, join_all, join3};
 use redlock::backend::memory::MemoryNode;
-use redlock::{AcquireError, CampaignError, Held, LockGroups, Locks, ShutdownReport, Step, StepError};
+use redlock::{
+    AcquireError, CampaignError, Held, LockGroups, Locks, RunError, ShutdownReport, Step, StepError,
+};
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
 
@@ -44,6 +46,21 @@ async fn transfer(world: &World, locks: &Locks, outer: &Held, effects: &Effects)
     let step = outer.long_step(60 * SECOND).await?;
     for account in ["debit", "credit"] {
         locks.lock(account).run(|held| async move { effects.in_step(world, &held, SECOND).await }).await??;
+    }
+    step.done();
+    Ok(())
+}
+
+async fn guard_transfer(
+    world: &World,
+    locks: &Locks,
+    outer: &Held,
+    effects: &Effects,
+) -> Result<(), Failure> {
+    let step = outer.long_step(60 * SECOND).await?;
+    for account in ["debit", "credit"] {
+        let guard = locks.lock(account).acquire().await?;
+        effects.in_step(world, &guard, SECOND).await?;
     }
     step.done();
     Ok(())
@@ -143,14 +160,20 @@ fn late_step_on_another_guard_is_admitted_within_a_running_step() {
 
 #[test]
 fn loop_of_transfers_ends_between_two_of_them() {
-    for is_guard in [false, true] {
+    for (is_guard, has_inner_guards) in [(false, false), (false, true), (true, false), (true, true)] {
         let world = &World::new(3);
         let client = world.client();
         let locks = &client.locks;
         let effects = &Effects::default();
 
         // The sixth transfer debits before the halfway point, and credits after it.
-        let transfers = async |held: &Held| while transfer(world, locks, held, effects).await.is_ok() {};
+        let transfers = async |held: &Held| {
+            if has_inner_guards {
+                while guard_transfer(world, locks, held, effects).await.is_ok() {}
+            } else {
+                while transfer(world, locks, held, effects).await.is_ok() {}
+            }
+        };
         let (_, report) = deploy(world, &client, async {
             if is_guard {
                 return transfers(&locks.lock("a").acquire().await.unwrap()).await;
@@ -175,8 +198,60 @@ fn jobs_beside_a_step_of_a_guard_end_in_time() {
     });
     let backup = async move { effects.in_step(world, &backup, 10 * SECOND).await };
 
-    let (_, report) = deploy(world, client, join(backup, join_all(jobs)));
+    let ((_, jobs), report) = deploy(world, client, join(backup, join_all(jobs)));
+    assert!(matches!(jobs[..], [Ok(Ok(())), Ok(Ok(())), Err(RunError::Acquire(AcquireError::ShutDown))]));
     assert_eq!((effects.counts(), report.open_guards), ((3, 3), 0));
+}
+
+#[test]
+fn transfer_that_begins_beside_another_job_is_finished() {
+    // The third transfer begins before or after the halfway point, and credits after the backup.
+    for debit in [4_000 * MS, 4_500 * MS] {
+        let world = &World::new(3);
+        let client = &world.client();
+        let backup = world.acquire(client, "backup", 10 * SECOND);
+        let credits = &Effects::default();
+
+        let transfer = async || -> Result<(), Failure> {
+            let to = client.locks.lock("to").acquire().await?;
+            let from = client.locks.lock("from").acquire().await?;
+            let step = from.long_step(60 * SECOND).await?;
+            world.sim.sleep(debit).await;
+            credits.in_step(world, &to, SECOND).await?;
+            step.done();
+            Ok(())
+        };
+        let transfers = async {
+            loop {
+                if let Err(refusal) = transfer().await {
+                    return refusal;
+                }
+            }
+        };
+        let backup = async move { Effects::default().in_step(world, &backup, 12 * SECOND).await };
+
+        let ((_, refusal), report) = deploy(world, client, join(backup, transfers));
+        assert!(matches!(refusal.downcast_ref(), Some(AcquireError::ShutDown)), "{refusal}");
+        assert_eq!((credits.counts(), report.open_guards, report.interrupted), ((3, 3), 0, 0));
+    }
+}
+
+#[test]
+fn loops_that_begin_beside_another_job_do_not_keep_each_other_going() {
+    let world = &World::new(3);
+    let client = &world.client();
+    let backup = world.acquire(client, "backup", 10 * SECOND);
+    let effects = &Effects::default();
+
+    let loops = [1_100, 1_300, 1_700, 1_900].map(|millis| async move {
+        world.sim.sleep(SECOND).await;
+        let guard = client.locks.lock(format!("queue:{millis}")).acquire().await.unwrap();
+        while effects.in_step(world, &guard, millis * MS).await.is_ok() {}
+    });
+    let backup = async move { effects.in_step(world, &backup, 12 * SECOND).await };
+
+    let (_, report) = deploy(world, client, join(backup, join_all(loops)));
+    assert_eq!((report.open_guards, report.interrupted), (0, 4));
 }
 
 /// Four workers each lock an order, and take a step on it and on `outer`.
