@@ -453,6 +453,10 @@ fn stamped(stamp: Stamp, ages: [u64; 3]) -> Snapshot {
     snapshot
 }
 
+fn stamp_first_node(snapshot: &mut Snapshot, stamp: Stamp) {
+    snapshot.nodes[0] = stamped(stamp, [0; 3]).nodes.swap_remove(0);
+}
+
 fn validity_in(snapshot: &Snapshot, read_millis: u64) -> Option<u64> {
     let read_time = Duration::from_millis(read_millis);
     max_validity(snapshot, (&A).into(), read_time, DriftFactor::DEFAULT).map(|time| time.as_secs())
@@ -469,7 +473,7 @@ fn validity_is_known_only_from_a_stamp_or_a_marker() {
 
     let longer = Stamp { max_validity: 10 * MAX_TTL, ..stamp(StampKind::Ttl) };
     let mut snapshot = stamped(stamp(StampKind::Ttl), [0; 3]);
-    snapshot.nodes[0] = stamped(longer, [0; 3]).nodes.swap_remove(0);
+    stamp_first_node(&mut snapshot, longer);
     assert_eq!(validity_in(&snapshot, 0), Some(300));
 }
 
@@ -487,7 +491,7 @@ fn validity_stays_unknown_once_a_revoker_has_stored_that() {
     for (kind, expected) in [(StampKind::Revoked, None), (StampKind::Ttl, Some(UNKNOWN_VALIDITY.as_secs()))] {
         let mut snapshot = stamped(stamp(kind), [0; 3]);
         let unknown = Stamp { max_validity: UNKNOWN_VALIDITY, ..stamp(kind) };
-        snapshot.nodes[0] = stamped(unknown, [0; 3]).nodes.swap_remove(0);
+        stamp_first_node(&mut snapshot, unknown);
         assert_eq!(validity_in(&snapshot, 0), expected, "{kind:?}");
     }
 }
@@ -495,7 +499,7 @@ fn validity_stays_unknown_once_a_revoker_has_stored_that() {
 #[test]
 fn tombstone_keeps_the_validity_of_a_stamp() {
     let mut snapshot = view("aaa");
-    snapshot.nodes[0] = stamped(stamp(StampKind::Ttl), [0; 3]).nodes.swap_remove(0);
+    stamp_first_node(&mut snapshot, stamp(StampKind::Ttl));
 
     let stored = [Some(MAX_TTL), None].map(|known| validity_to_store(&snapshot, (&A).into(), known));
     assert_eq!(stored, [Some(MAX_TTL), Some(UNKNOWN_VALIDITY)]);
@@ -549,7 +553,7 @@ fn age_by_a_clock_that_can_be_set_proves_nothing() {
 fn one_tombstone_can_prove_the_end() {
     let ended = Stamp { max_validity: Duration::ZERO, ..stamp(StampKind::Revoked) };
     let mut snapshot = stamped(stamp(StampKind::LongStep), [0; 3]);
-    snapshot.nodes[0] = stamped(ended, [0; 3]).nodes.swap_remove(0);
+    stamp_first_node(&mut snapshot, ended);
 
     assert_eq!(validity_in(&snapshot, 0), Some(0));
     assert!(Countdown::new(3, Duration::ZERO, DriftFactor::DEFAULT, Protections::default()).is_over());

@@ -1,5 +1,7 @@
 mod attachments;
 mod failovers;
+mod group_size;
+mod markers;
 mod model;
 
 use super::super::ListedReplica;
@@ -119,117 +121,9 @@ fn proof_needs_half_of_the_listed_sentinels_too() {
 }
 
 #[test]
-fn marker_needs_most_listed_sentinels_while_a_former_master_may_be_running() {
-    let may_get_marker = |client: &Succession<u8>| client.may_get_marker(&Protections::default());
-    let mut client = Succession::default();
-    client.connect(vec![OLD], 2, at(0));
-    for millis in [0, 5] {
-        (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[101], millis));
-    }
-    assert!(!may_get_marker(&client));
-
-    client.listed(&listing(10, &[]), 0);
-    assert!(!may_get_marker(&client));
-
-    client.listed(&listing(20, &[(101, 0)]), 0);
-    assert!(may_get_marker(&client));
-
-    // That listing says nothing about a server that becomes known later.
-    client.named_by_one_of_three(2, &REPLICAS, 30);
-    assert!(!may_get_marker(&client));
-
-    (0..2).for_each(|sentinel| client.named_by_one_of_three(sentinel, &REPLICAS, 40));
-    assert!(may_get_marker(&client));
-}
-
-#[test]
-fn master_without_any_replica_needs_most_listed_sentinels_for_a_marker() {
-    let mut client = Succession::default();
-    client.connect(vec![OLD], 2, at(0));
-    (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, &[], 0));
-
-    client.listed(&listing(10, &[]), 0);
-
-    assert!(!client.may_get_marker(&Protections::default()));
-}
-
-/// Whether a new master may get a marker after these rounds, each with its time, the size of the
-/// group and the sentinels that reply. Sentinels 0 and 1 are listed, and the master is chosen at 10.
-fn may_get_marker_after(rounds: &[(u64, usize, &[u8])]) -> bool {
-    let mut client = Succession::default();
-    client.connect(vec![OLD], 2, at(10));
-
-    for &(millis, group_size, sentinels) in rounds {
-        for &sentinel in sentinels {
-            client.record_naming(Naming {
-                sentinel: sentinel.to_string(),
-                is_listed: sentinel < 2,
-                group_size,
-                quorum: None,
-                master: OLD,
-                replicas: Some(vec![101]),
-                asked_at: at(millis),
-            });
-        }
-    }
-
-    client.listed(&listing(30, &[(101, 0)]), 0);
-    client.may_get_marker(&Protections::default())
-}
-
-#[test]
-fn sentinels_that_have_forgotten_a_listed_one_allow_no_marker() {
-    for (group_size, may_get_marker) in [(3, true), (2, false)] {
-        // The unlisted sentinel had another id before its restart, and the group had three members.
-        let rounds = [(0, 3, &[3][..]), (10, group_size, &[1, 2]), (20, group_size, &[1, 2])];
-        assert_eq!(may_get_marker_after(&rounds), may_get_marker, "{group_size}");
-    }
-}
-
-#[test]
-fn only_a_current_listing_with_replicas_rules_out_a_predecessor() {
-    let may_get_marker = |known: &[u8], listing: Option<Listing<u8>>| {
-        let mut client = Succession::default();
-        client.connect(vec![OLD], 2, at(10));
-        assert!(!client.has_heard_unlisted_sentinel());
-
-        for millis in [10, 20] {
-            (1..3).for_each(|sentinel| client.named_by_one_of_three(sentinel, known, millis));
-        }
-        assert!(client.has_heard_unlisted_sentinel());
-
-        listing.iter().for_each(|listing| client.listed(listing, 0));
-        client.may_get_marker(&Protections::default())
-    };
-
-    assert!(may_get_marker(&[101], Some(listing(10, &[(101, 0)]))));
-    assert!(!may_get_marker(&[101], Some(listing(9, &[(101, 0)]))));
-    assert!(!may_get_marker(&[], Some(listing(10, &[]))));
-    assert!(!may_get_marker(&[], None));
-}
-
-#[test]
 fn proof_relies_on_a_long_max_ttl_only_if_it_is_stated() {
     let needed = |is_stated| proof_needed(at(100_000), Duration::from_secs(10), 2 * MAX_TTL, is_stated);
     assert_eq!([true, false].map(needed), [at(50_000), at(80_000)]);
-}
-
-#[test]
-fn sentinels_are_counted_only_after_a_whole_round() {
-    assert!(!may_get_marker_after(&[(9, 4, &[1, 2, 3]), (10, 4, &[1, 2, 3, 3])]));
-    assert!(!may_get_marker_after(&[(10, 4, &[1, 2, 3, 4]), (20, 4, &[1, 2, 3])]));
-    assert!(may_get_marker_after(&[(10, 4, &[1, 2, 3]), (20, 4, &[2, 2])]));
-}
-
-#[test]
-fn smallest_reported_group_must_cover_the_list() {
-    assert!(!may_get_marker_after(&[(10, 3, &[1, 2]), (20, 2, &[2])]));
-    assert!(!may_get_marker_after(&[(10, 0, &[1, 2]), (20, 0, &[1, 2])]));
-}
-
-#[test]
-fn sentinel_that_does_not_report_its_group_prevents_no_marker() {
-    assert!(may_get_marker_after(&[(10, 3, &[1, 2]), (20, 0, &[2])]));
 }
 
 #[test]
@@ -415,17 +309,6 @@ fn restart_of_the_master_voids_its_checkpoint_but_not_its_replicas() {
 }
 
 #[test]
-fn marker_needs_a_majority_since_the_master_was_chosen() {
-    let mut client = connected(3, &REPLICAS);
-    client.named(&0, &OLD, None, at(10));
-    client.connect(vec![OLD], 3, at(10));
-    assert!(!client.may_get_marker(&Protections::default()));
-
-    client.named(&1, &OLD, None, at(11));
-    assert!(client.may_get_marker(&Protections::default()));
-}
-
-#[test]
 fn no_replica_is_missed_before_the_first_listing() {
     assert!(!Succession::<u8>::default().misses_replica());
     assert!(!connected(3, &REPLICAS).misses_replica());
@@ -564,29 +447,6 @@ fn replicas_prove_nothing_if_there_are_too_many_to_track() {
             client.listed(&listing(millis, &replicas), offset);
         }
         assert_eq!(proves(&client, 10), is_proven, "{count}");
-    }
-}
-
-#[test]
-fn smaller_number_is_believed_once_a_whole_group_of_three_reports_it() {
-    for (size, expected) in [(2, [7, 7, 7]), (3, [7, 7, 3]), (4, [7, 7, 7])] {
-        let mut client = Succession::default();
-        let mut report = |sentinel: u8, group_size, millis| {
-            let sentinel = sentinel.to_string();
-            client.record_naming(Naming {
-                sentinel,
-                is_listed: true,
-                group_size,
-                quorum: None,
-                master: OLD,
-                replicas: None,
-                asked_at: at(millis),
-            });
-            client.sentinels()
-        };
-
-        report(0, 7, 0);
-        assert_eq!([0, 1, 2].map(|sentinel| report(sentinel, size, 10)), expected, "{size}");
     }
 }
 
