@@ -91,7 +91,8 @@ pub(crate) struct Args {
     /// seconds
     ///
     /// It replaces acquireTimeout and acquireMaxRetries of a file. Without any of the three,
-    /// redlock waits indefinitely for the lock. Only this option also waits for nodes that are down.
+    /// redlock waits indefinitely for the lock. Only this option also waits for nodes that are
+    /// down when redlock starts.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
     /// Keep others out for at least this long, however early the command ends: 10s, 30s; a plain
