@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::ops::Range;
 use std::sync::{Mutex, OnceLock, Weak};
 use std::thread::ThreadId;
 
@@ -25,17 +26,33 @@ impl Caller {
     }
 }
 
-/// What a task may begin during a shutdown because one of its steps is open. Each variant includes
-/// those before it.
+/// What a task may begin during a shutdown because one of its steps is open.
 ///
 /// A task's other jobs look like parts of that step. So a step that depends on another one admits
 /// less than that one does, or overlapping jobs would keep each other going.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Admits {
-    /// Steps on locks that were taken during the shutdown.
-    StepsOnNewLocks,
-    Acquisitions,
-    AllSteps,
+    /// Acquisitions, and steps on any other lock.
+    Everything,
+    /// Acquisitions, and steps on the locks that were taken during the shutdown.
+    NewLocks,
+    /// Steps on those new locks that were held at this time, but had not had a step yet.
+    LocksUnusedAt(Instant),
+}
+
+impl Admits {
+    pub(crate) fn acquisitions(self) -> bool {
+        matches!(self, Self::Everything | Self::NewLocks)
+    }
+
+    /// `unused` is set for a new lock, to the time from its acquisition until its first step.
+    pub(crate) fn step(self, unused: Option<&Range<Instant>>) -> bool {
+        match self {
+            Self::Everything => true,
+            Self::NewLocks => unused.is_some(),
+            Self::LocksUnusedAt(time) => unused.is_some_and(|unused| unused.contains(&time)),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,6 @@ use tokio::sync::Notify;
 use super::ClientState;
 use crate::engine::deadline::before;
 use crate::engine::hold::open_tickets::OpenTickets;
-use crate::engine::open_steps::Admits;
 use crate::id::Instant;
 use crate::protocol::safety::stop::Drain;
 use crate::telemetry::log;
@@ -107,8 +106,7 @@ impl ClientState {
         if !self.is_shut_down() || !self.driver.protections.step_acquires() {
             return None;
         }
-        let of_guards = self.driver.open_steps.end_in_shutdown(|step| step.admits >= Admits::Acquisitions);
-        let end = of_guards.max(under_run)?;
+        let end = self.driver.open_steps.end_in_shutdown(|step| step.admits.acquisitions()).max(under_run)?;
 
         // The future of the shutdown may be dropped, and then it never closes the client for steps.
         Some(self.open_leases.drain().map_or(end, |drain| end.min(drain.deadline)))

@@ -11,6 +11,7 @@
 //! only a moment. A step that begins before the halfway point ends in time unless it really takes
 //! more than half of the timeout.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::id::Instant;
@@ -52,19 +53,26 @@ impl Drain {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Draining {
     drain: Option<Drain>,
-    /// Whether only a running step was allowed to take this lock.
-    is_for_outer_step: bool,
+    /// Set if only a running step was allowed to take this lock, to the time from then until its
+    /// first step.
+    unused: Option<Range<Instant>>,
 }
 
 impl Draining {
-    pub(super) const NOT_YET: Self = Self { drain: None, is_for_outer_step: false };
+    pub(super) const NOT_YET: Self = Self { drain: None, unused: None };
 
     pub(super) fn begin(&mut self, drain: Drain) {
         self.drain = Some(drain.and(self.drain));
     }
 
-    pub(super) fn record_outer_step(&mut self) {
-        self.is_for_outer_step = true;
+    pub(super) fn record_outer_step(&mut self, now: Instant) {
+        self.unused = Some(now..Instant::NEVER);
+    }
+
+    pub(super) fn record_own_step(&mut self, now: Instant) {
+        if let Some(unused) = &mut self.unused {
+            unused.end = unused.end.min(now);
+        }
     }
 
     pub(crate) fn drain(&self) -> Option<Drain> {
@@ -72,7 +80,12 @@ impl Draining {
     }
 
     pub(crate) fn is_for_outer_step(&self) -> bool {
-        self.is_for_outer_step
+        self.unused.is_some()
+    }
+
+    /// If the lock was taken during the shutdown, the time from then until its first step.
+    pub(crate) fn unused(&self) -> Option<Range<Instant>> {
+        self.unused.clone()
     }
 
     /// The time from which a step is refused. One that is part of a running step only has to begin

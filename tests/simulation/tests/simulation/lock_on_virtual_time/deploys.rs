@@ -203,36 +203,66 @@ fn jobs_beside_a_step_of_a_guard_end_in_time() {
     assert_eq!((effects.counts(), report.open_guards), ((3, 3), 0));
 }
 
+/// Takes two locks, and after a pause makes this many transfers between them.
+async fn batch(world: &World, locks: &Locks, job: Batch, transfers: &Effects) -> Result<(), Failure> {
+    world.sim.sleep(job.start * MS).await;
+    let to = locks.lock(format!("to:{}", job.start)).acquire().await?;
+    let from = locks.lock(format!("from:{}", job.start)).acquire().await?;
+    world.sim.sleep(job.pause * MS).await;
+
+    for _ in 0..job.count {
+        let step = from.long_step(60 * SECOND).await?;
+        transfers.0.fetch_add(1, Relaxed);
+        world.sim.sleep(3 * SECOND).await;
+
+        to.long_step(60 * SECOND).await?.done();
+        transfers.1.fetch_add(1, Relaxed);
+        step.done();
+    }
+    Ok(())
+}
+
+/// Times are milliseconds.
+#[derive(Debug, Clone, Copy)]
+struct Batch {
+    start: u32,
+    pause: u32,
+    count: u32,
+}
+
 #[test]
-fn transfer_that_begins_beside_another_job_is_finished() {
-    // The third transfer begins before or after the halfway point, and credits after the backup.
-    for debit in [4_000 * MS, 4_500 * MS] {
-        let world = &World::new(3);
-        let client = &world.client();
-        let backup = world.acquire(client, "backup", 10 * SECOND);
-        let credits = &Effects::default();
+fn transfers_that_begin_beside_another_job_are_finished() {
+    let single = |start, pause| Batch { start, pause, count: 1 };
+    let endless = |start| Batch { start, pause: 0, count: u32::MAX };
 
-        let transfer = async || -> Result<(), Failure> {
-            let to = client.locks.lock("to").acquire().await?;
-            let from = client.locks.lock("from").acquire().await?;
-            let step = from.long_step(60 * SECOND).await?;
-            world.sim.sleep(debit).await;
-            credits.in_step(world, &to, SECOND).await?;
-            step.done();
-            Ok(())
-        };
-        let transfers = async {
-            loop {
-                if let Err(refusal) = transfer().await {
-                    return refusal;
+    // The halfway point is at 10.5 s, and the backup ends at 12 s.
+    for (jobs, expected) in [
+        (&[single(10_000, 0)][..], 1),
+        (&[single(11_000, 0)], 1),
+        (&[single(11_000, 0), single(10_900, 2_000)], 2),
+        (&[endless(1_000)], 4),
+        (&[endless(1_000), endless(2_000)], 8),
+    ] {
+        for is_guard in [false, true] {
+            let world = &World::new(3);
+            let client = &world.client();
+            let transfers = &Effects::default();
+
+            let work = async |held: &Held| {
+                let backup = async { Effects::default().in_step(world, held, 12 * SECOND).await };
+                let batches = jobs.iter().map(|&job| batch(world, &client.locks, job, transfers));
+                join(backup, join_all(batches)).await.0.unwrap();
+            };
+            let (_, report) = deploy(world, client, async {
+                let backup = client.locks.lock("backup");
+                if is_guard {
+                    return work(&backup.acquire().await.unwrap()).await;
                 }
-            }
-        };
-        let backup = async move { Effects::default().in_step(world, &backup, 12 * SECOND).await };
+                backup.run(|held| async move { work(&held).await }).await.unwrap();
+            });
 
-        let ((_, refusal), report) = deploy(world, client, join(backup, transfers));
-        assert!(matches!(refusal.downcast_ref(), Some(AcquireError::ShutDown)), "{refusal}");
-        assert_eq!((credits.counts(), report.open_guards, report.interrupted), ((3, 3), 0, 0));
+            assert_eq!((transfers.counts(), report.open_guards), ((expected, expected), 0), "{jobs:?}");
+        }
     }
 }
 
@@ -243,8 +273,8 @@ fn loops_that_begin_beside_another_job_do_not_keep_each_other_going() {
     let backup = world.acquire(client, "backup", 10 * SECOND);
     let effects = &Effects::default();
 
-    let loops = [1_100, 1_300, 1_700, 1_900].map(|millis| async move {
-        world.sim.sleep(SECOND).await;
+    let loops = [3_100, 4_300, 5_700, 6_900].map(|millis| async move {
+        world.sim.sleep(millis * MS).await;
         let guard = client.locks.lock(format!("queue:{millis}")).acquire().await.unwrap();
         while effects.in_step(world, &guard, millis * MS).await.is_ok() {}
     });

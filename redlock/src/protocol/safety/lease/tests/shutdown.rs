@@ -76,6 +76,17 @@ fn lock_that_a_step_has_taken_gets_no_more_time_for_its_own_steps() {
 }
 
 #[test]
+fn lock_from_the_shutdown_is_unused_until_its_first_step() {
+    let mut lease = with(&[drain(4_000), WorkEvent::TakenByStep]);
+    assert_eq!(lease.work(0).draining().unused(), Some(at(0)..Instant::NEVER));
+
+    for millis in [100, 200] {
+        assert_eq!(step(&mut lease, millis, 1_000), Ok(()));
+        assert_eq!(lease.work(0).draining().unused(), Some(at(0)..at(100)));
+    }
+}
+
+#[test]
 fn work_is_asked_to_stop_when_the_margin_is_left_but_not_in_the_first_half() {
     for (timeout, asked_at) in [(7_000, 4_500), (4_000, 2_000)] {
         let lease = with(&[drain(timeout)]);
