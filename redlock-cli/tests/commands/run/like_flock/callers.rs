@@ -53,12 +53,13 @@ fn suspended_caller_is_told_of_the_option() {
     let steps = [See("--foreground"), Stopped, FG, ASKS, PASSWORD, See("got secret"), END, SUCCESS];
     assert_eq!(screen("bash", Wrapper::Run, line, &steps).matches("--foreground").count(), 1);
 
-    // The option would not help a job in the background.
-    let steps = [Stopped, FG, ASKS, PASSWORD, See("got secret"), END, SUCCESS];
-    assert!(!screen("bash", Wrapper::Run, &format!("{line} &"), &steps).contains("--foreground"));
+    // The option would not help a job in the background. `fg` continues a job only if bash knows that
+    // it is stopped, which `set -b` reports at once.
+    let steps = [See("Stopped"), Stopped, FG, ASKS, PASSWORD, See("got secret"), END, SUCCESS];
+    assert!(!screen("bash", Wrapper::Run, &format!("set -b; {line} &"), &steps).contains("--foreground"));
 
     // The manual's other advice for such a caller.
-    screen("bash", Wrapper::Run, &line.replace("<&0", "</dev/null"), &steps[2..]);
+    screen("bash", Wrapper::Run, &line.replace("<&0", "</dev/null"), &steps[3..]);
 }
 
 #[test]
