@@ -138,6 +138,12 @@ fn own_history_must_cover_the_window_and_be_recent() {
 }
 
 #[test]
+fn reading_is_recent_for_one_window() {
+    let clocks = after(3, &[(0, 0, 0)]);
+    assert_eq!([30_000, 30_001].map(|millis| clocks.recent_offsets(at(millis)).count()), [1, 0]);
+}
+
+#[test]
 fn only_a_distance_above_the_limit_is_reported() {
     let clocks = after(5, &[(0, 0, 50), (1, 0, 90), (2, 0, 10), (3, 0, 70), (4, 0, 30)]);
     let distances =
